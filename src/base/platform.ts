@@ -35,6 +35,8 @@ export interface Platform {
   readonly killsChildrenOnExit: boolean;
   /** Whether timers are accurate to about a millisecond. On Windows, they fire on a tick of about 16 ms. */
   readonly hasPreciseTimers: boolean;
+  /** How much longer than requested a listen backlog can get. */
+  readonly backlogFactor: number;
   /** Whether a terminal accepts UTF-8 on its descriptor. A Windows console needs `process.stdout` to translate it. */
   readonly hasByteTerminals: boolean;
   /** The syntax of the commands that messages suggest. */
@@ -57,6 +59,7 @@ const UNIX: Platform = {
   canSendSignals: true,
   killsChildrenOnExit: false,
   hasPreciseTimers: true,
+  backlogFactor: 1.5,
   hasByteTerminals: true,
   shell: 'posix',
   hostsFile: '/etc/hosts',
@@ -68,6 +71,7 @@ const LINUX: Platform = {
   processInfoSource: 'proc',
   openFilesLimitSource: 'proc',
   hasDescriptorPaths: true,
+  backlogFactor: 1,
 };
 const MACOS: Platform = { ...UNIX, processInfoSource: 'sysctl' };
 const WINDOWS: Platform = {
@@ -84,6 +88,7 @@ const WINDOWS: Platform = {
   canSendSignals: false,
   killsChildrenOnExit: true,
   hasPreciseTimers: false,
+  backlogFactor: 1,
   hasByteTerminals: false,
   shell: 'powershell',
   // Read on demand, because Deno needs a permission for each environment variable.

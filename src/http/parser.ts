@@ -2,14 +2,22 @@ import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import type { ListingRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
-import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../requests/request.ts';
+import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request, type RequestId } from '../requests/request.ts';
 import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
 import { OPENAPI_RESPONSE } from './openapi.ts';
 import { badRequestReply, CONTINUE_RESPONSE, conditionFailed, encodeHttpResponse, errorReply } from './replies.ts';
-import { ITEM_PATH, type Method, matchRoutePath, type Operation, REQUEST_ID_BYTES_MAX, ROUTES } from './routes.ts';
+import {
+  ITEM_PATH,
+  type Method,
+  matchRoutePath,
+  type Operation,
+  REQUEST_ID_BYTES_MAX,
+  ROUTES,
+  WRITE_PARAMETERS,
+} from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
 import { isValidConditionHeader, readTimeToLive, readUint64 } from './values.ts';
@@ -111,6 +119,20 @@ export class HttpParser<User = unknown> extends Request {
     return this.responseOptions.closesConnection;
   }
 
+  /** Some clients send an empty line after a body. */
+  override paddingBytes(buffer: Buffer, start: number, end: number): number {
+    return end >= start + 2 && buffer[start] === CARRIAGE_RETURN && buffer[start + 1] === NEWLINE ? 2 : 0;
+  }
+
+  override peekRequestId(buffer: Buffer, start: number, end: number): RequestId | null {
+    const headStart = start + this.paddingBytes(buffer, start, end);
+    const head = readHead(buffer.toString('latin1', headStart, buffer.indexOf(HEAD_END, headStart)));
+    if (head === null) return null;
+    const query = readQuery(head.query, WRITE_PARAMETERS);
+    const id = typeof query === 'string' ? undefined : query.get('requestId');
+    return id === undefined ? null : { id, authorization: head.fields.get('authorization') };
+  }
+
   parse(buffer: Buffer, start: number, end: number, scanned: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
@@ -120,9 +142,7 @@ export class HttpParser<User = unknown> extends Request {
     this.hasAuthenticated = false;
     this.failedUser = null;
     this.responseOptions = MALFORMED_REQUEST_OPTIONS;
-    // Some clients send an empty line after a body.
-    const isEmptyLine = end >= start + 2 && buffer[start] === CARRIAGE_RETURN && buffer[start + 1] === NEWLINE;
-    const headStart = isEmptyLine ? start + 2 : start;
+    const headStart = start + this.paddingBytes(buffer, start, end);
     const headEnd = buffer.indexOf(HEAD_END, headStart);
     const bodyStart = headEnd + HEAD_END.length;
     // The buffer may contain stale bytes after `end`.

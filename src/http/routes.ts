@@ -160,6 +160,11 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   },
 };
 
+/** The query parameters of all operations that accept a request ID. */
+export const WRITE_PARAMETERS: readonly string[] = Object.values(ROUTES)
+  .flatMap((route) => Object.values(route))
+  .flatMap(({ query = {} }) => ('requestId' in query ? Object.keys(query) : []));
+
 /** Returns the key of `ROUTES` that matches `path`, or null. */
 export function matchRoutePath(path: string): string | null {
   if (path.startsWith(ITEM_PATH)) return `${ITEM_PATH}{key}`;

@@ -128,3 +128,16 @@ export function readOpenFilesMax({ openFilesLimitSource }: Platform = thisPlatfo
     return Number.POSITIVE_INFINITY;
   }
 }
+
+/** Covers the buffers of Node.js and OpenSSL, and the packet with which Linux may exceed its limit. */
+const SOCKET_BUFFER_MARGIN_BYTES = 1024 * 1024;
+
+/** Returns how much unread input a TCP socket can hold, or Infinity if that is unknown, as it is outside Linux. */
+export function readSocketBufferBytesMax(): number {
+  try {
+    const sizes = readFileSync('/proc/sys/net/ipv4/tcp_rmem', 'utf8').match(/\d+/g);
+    return sizes === null ? Number.POSITIVE_INFINITY : Math.max(...sizes.map(Number)) + SOCKET_BUFFER_MARGIN_BYTES;
+  } catch {
+    return Number.POSITIVE_INFINITY;
+  }
+}

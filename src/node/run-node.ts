@@ -36,7 +36,13 @@ import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
 import { describeMemoryShortage, readMemoryBytesMax } from './memory-limit.ts';
-import { clientConnectionsMax, processCpuMs, readOpenFilesMax, reservedConnections } from './resources.ts';
+import {
+  clientConnectionsMax,
+  processCpuMs,
+  readOpenFilesMax,
+  readSocketBufferBytesMax,
+  reservedConnections,
+} from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
 import { watchWorkload } from './workload.ts';
@@ -343,6 +349,7 @@ function clientLimits(config: Config): Partial<ClientLimits> {
     ...config.limits,
     connectionsMax: clientConnectionsMax(config, openFilesMax),
     reservedConnections: reservedConnections(openFilesMax),
+    socketBufferBytesMax: readSocketBufferBytesMax(),
     transactionIdleMsMax: config.requestTimeoutMs,
   };
 }

@@ -31,11 +31,14 @@ export interface ParserLimits {
  */
 export type AnonymousRequestKind = 'login' | 'request' | 'staysAnonymous';
 
-/** What all copies of a write with a request ID have in common. */
-export interface RequestIdentity {
+export interface RequestId {
   readonly id: string;
   /** The Authorization header, which names the user whose id it is. */
   readonly authorization: string | undefined;
+}
+
+/** What all copies of a write with a request ID have in common. */
+export interface RequestIdentity extends RequestId {
   /** The parts of the request that decide its effect, as the client sent them. `body` refers to the input. */
   readonly head: readonly (string | undefined)[];
   readonly body: Buffer;
@@ -108,6 +111,16 @@ export abstract class Request {
    * @returns the length of the request, without a block to be skipped (`skipBytes`); 0 if it is incomplete
    */
   abstract parse(buffer: Buffer, start: number, end: number, scanned: number): number;
+
+  /** Returns how many bytes at `start` belong to no request. `parse` consumes them with the next one. */
+  paddingBytes(_buffer: Buffer, _start: number, _end: number): number {
+    return 0;
+  }
+
+  /** Returns the request ID, if any, of a request whose head `parse` has accepted. Its body may be incomplete. */
+  peekRequestId(_buffer: Buffer, _start: number, _end: number): RequestId | null {
+    return null;
+  }
 
   /** Whether the connection reads no further request after this one. */
   get isLastOnConnection(): boolean {

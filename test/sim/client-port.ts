@@ -19,11 +19,14 @@ export interface Access {
   readonly notice?: { readonly cluster: string; members(): AdvertisedMembers };
 }
 
+/** A connection in the listen backlog. That of a flood is only a function, which is called when it is accepted. */
+type PendingConnection = NodeSocket | (() => void);
+
 /** A node's client port without the listening socket: the production connection code on simulated sockets. */
 export interface SimClientPort {
   accept(socket: NodeSocket): void;
-  /** Like `accept`, for the HTTP port, which takes one connection per iteration from its backlog. Null is a flood's. */
-  acceptHttp(socket: NodeSocket | null): void;
+  /** Like `accept`, for the HTTP port, which takes one connection per iteration from its backlog. */
+  acceptHttp(connection: PendingConnection): void;
   reload(access: Access): void;
   /** See `ClientPort`. */
   setLeaving(isLeaving: boolean): void;
@@ -52,19 +55,22 @@ export function openSimClientPort(
     clients,
   );
   if (hasHttp) host.readProgress.start();
-  const backlog: (NodeSocket | null)[] = [];
+  const backlog: PendingConnection[] = [];
   const acceptNext = () => {
     host.acceptBursts.noteAccepted();
-    const socket = backlog[0]?.resume();
-    if (socket) clients.add(new Connection(socket as unknown as Socket, host, host.protocols.httpPort));
+    const [next] = backlog;
+    if (typeof next === 'function') next();
+    else clients.add(new Connection(next?.resume() as unknown as Socket, host, host.protocols.httpPort));
     clock.endOfIteration(() => {
       backlog.shift();
       if (backlog.length > 0) acceptNext();
     });
   };
   return {
-    acceptHttp(socket) {
-      if (backlog.push(socket?.pause() ?? null) === 1) acceptNext();
+    acceptHttp(connection) {
+      const socket = typeof connection === 'function' ? null : connection.pause();
+      if (backlog.length > limits.backlogMax) socket?.destroy();
+      else if (backlog.push(connection) === 1) acceptNext();
     },
     reload({ logins, permissions }) {
       credentials?.replace(logins, permissions);

@@ -359,9 +359,11 @@ export class SimNode {
     return socket;
   }
 
-  /** Puts connections that send nothing into the HTTP port's listen backlog. */
-  floodBacklog(count: number): void {
-    for (let i = 0; i < count; i++) this.incarnation?.post(0, () => this.running?.clientPort.acceptHttp(null));
+  /** Puts connections that send nothing into the HTTP port's listen backlog, and replaces them for `durationMs`. */
+  floodBacklog(count: number, durationMs = 0): void {
+    const endMs = this.#world.nowMs + durationMs;
+    const connect = () => this.running?.clientPort.acceptHttp(() => this.#world.nowMs < endMs && connect());
+    for (let i = 0; i < count; i++) this.incarnation?.post(0, connect);
   }
 
   async #assemble(incarnation: Incarnation): Promise<Running> {

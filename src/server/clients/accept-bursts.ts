@@ -12,6 +12,8 @@ const BURST_MS_MAX = 100;
  * lasted as long as the iterations that led to it.
  */
 export class AcceptBursts {
+  /** How many iterations have accepted a connection. Each takes one from every listen backlog that is not empty. */
+  acceptingIterations = 0;
   readonly #clock: Clock;
   #state: 'idle' | 'counting' | 'bursting' = 'idle';
   /** Whether a connection was accepted in this iteration. */
@@ -56,6 +58,7 @@ export class AcceptBursts {
 
   readonly #endIteration = (): void => {
     const nowMs = this.#clock.monotonicMs();
+    if (this.#hasAccepted) this.acceptingIterations++;
     if (!this.#hasAccepted) {
       this.#state = 'idle';
       this.#hasBacklogEmptied = true;

@@ -140,7 +140,7 @@ export function createConnectionHost(
   return {
     ...services,
     acceptBursts,
-    readProgress: new ReadProgress(options.clock, options.replica, acceptBursts),
+    readProgress: new ReadProgress(services, acceptBursts, clients),
     serveSoon: createScheduler(),
     onEstablished: (connection) => clients.markEstablished(connection),
     onRejectedWhileFull() {

@@ -14,10 +14,10 @@ import { RequestCopy } from '../requests/request-copy.ts';
 import { SharedSubscriptions } from '../streams/shared-subscriptions.ts';
 import type { Stream } from '../streams/stream.ts';
 import { Subscription } from '../streams/subscribers.ts';
+import type { ArrivalBound } from './arrival-bound.ts';
 import type { PortServices } from './connection-host.ts';
 import { LevelCheck } from './level-check.ts';
 import { PendingReads } from './pending-reads.ts';
-import type { ArrivalBound } from './read-progress.ts';
 import { ConnectionSession } from './session.ts';
 import { ConnectionTransaction } from './transaction.ts';
 import type { WaitingAdd } from './waiting-add.ts';
@@ -26,7 +26,7 @@ interface ClientConnection {
   readonly protocol: Protocol;
   readonly remoteAddress: string;
   readonly user: User | null;
-  readonly arrivalBound: Pick<ArrivalBound, 'epoch'>;
+  readonly arrivalBound: Pick<ArrivalBound, 'epoch'> | null;
   /** Schedules the connection to be served. May be called without `this`. */
   readonly serveSoon: () => void;
   /** Called when the request that should have opened a stream has failed. */
@@ -83,7 +83,7 @@ export class ClientState implements Client {
   /** Returns the copy that the request at the front of the input is, or null if it has no request ID. */
   copyOf(request: Request): RequestCopy | null {
     if (request.identity === null) return null;
-    const { epoch } = this.#connection.arrivalBound;
+    const epoch = this.#connection.arrivalBound?.epoch ?? 0;
     return (
       this.waitingAdd?.copy ??
       new RequestCopy(request.identity, epoch, waitOf(request) !== null, this.#services.commandSplitter)

@@ -10,6 +10,7 @@ import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/pro
 import type { FoundItem } from '../requests/slots.ts';
 import type { MemoryHolder } from '../sharing/memory.ts';
 import type { ConnectionRejection, LimitedConnection, UserShare } from '../sharing/user-shares.ts';
+import { ArrivalBound } from './arrival-bound.ts';
 import { ClientState } from './client-state.ts';
 import type { ConnectionHost } from './connection-host.ts';
 import {
@@ -24,17 +25,17 @@ import {
   parsesRequests,
 } from './connection-states.ts';
 import { Pipeline } from './pipeline.ts';
-import { ArrivalBound } from './read-progress.ts';
 import { RequestReader } from './request-reader.ts';
+import { SocketReader } from './socket-reader.ts';
 import { SocketWriter } from './socket-writer.ts';
 
 /**
  * One client connection, in any protocol. It moves bytes between the socket and the pipeline, and owns the lifecycle
  * that `connection-states.ts` describes.
  *
- *   socket ─▶ RequestReader ─▶ Pipeline.submit ─▶ replica
- *                                                    │ results, in bursts
- *   socket ◀── SocketWriter ◀── Pipeline.writeReplies ◀──┘
+ *   socket ─▶ SocketReader ─▶ RequestReader ─▶ Pipeline.submit ─▶ replica
+ *                                                                    │ results, in bursts
+ *   socket ◀── SocketWriter ◀────────── Pipeline.writeReplies ◀──────┘
  *
  * A request that cannot be submitted yet stays in the input buffer, with everything after it, and is parsed again the
  * next time the connection is served.
@@ -54,7 +55,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   /** When the connection was last read or served, by the `RequestClock`. */
   activeAtMs = 0;
   readonly arrivals = new ArrivalTimes();
-  readonly arrivalBound: ArrivalBound;
+  readonly socketReader: SocketReader;
+  readonly arrivalBound: ArrivalBound | null = null;
   readonly traffic: Traffic = { requests: 0, writes: 0, receivedBytes: 0 };
   readonly #socket: Socket;
   readonly #host: ConnectionHost<Connection>;
@@ -76,7 +78,6 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.replica = host.replica;
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
-    this.arrivalBound = new ArrivalBound(host.readProgress);
     this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, this);
     this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
@@ -85,8 +86,16 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.#client = new ClientState(this, host);
     this.#pipeline = new Pipeline(this, this.#client, host);
     socket.setNoDelay(true);
-    socket.on('data', (chunk: Buffer) => this.#handleData(chunk));
-    socket.on('end', () => this.#endInput());
+    this.socketReader = new SocketReader(
+      socket,
+      host,
+      (chunk) => this.#handleData(chunk),
+      () => this.#endInput(),
+    );
+    if (protocol === host.protocols.httpPort) {
+      this.socketReader.epochs.mark(0, host.readProgress.epochOfAccepted(socket));
+      this.arrivalBound = new ArrivalBound(this.socketReader.epochs, this.#reader, this.traffic);
+    }
     // Connection resets are routine, and 'close' always follows.
     socket.on('error', () => {});
     socket.on('close', () => this.#handleClose());
@@ -174,9 +183,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
   }
 
   heldBytes(): number {
-    return (
-      this.#reader.input.heldBytes + this.#client.heldBytes() + this.#pipeline.heldBytes() + this.#writer.heldBytes()
-    );
+    const inputBytes = this.socketReader.heldBytes + this.#reader.input.heldBytes;
+    return inputBytes + this.#client.heldBytes() + this.#pipeline.heldBytes() + this.#writer.heldBytes();
   }
 
   /** Called at regular intervals. Returns how many consecutive checks have found the connection idle. */
@@ -243,11 +251,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const next = INPUT_TRANSITIONS[previous][event];
     if (next === undefined) return;
     this.#inputState = next;
-    if (next === 'paused') this.#socket.pause();
-    else if (previous === 'paused') {
-      this.arrivalBound.onResumed();
-      this.#socket.resume();
-    }
+    if (next === 'paused') this.socketReader.pause();
+    else if (previous === 'paused') this.socketReader.resume();
   }
 
   /** Returns whether the state has changed. */
@@ -265,7 +270,6 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.receivedChunkCount;
     this.#noteArrival(chunk.length);
-    this.arrivalBound.onInput(hasWaitingRequest(this.#inputState));
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
     if (this.#pipeline.head?.pendingResultCount === 0) this.serveSoon();
@@ -290,6 +294,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
 
   #handleClose(): void {
     if (!this.#applyOutputEvent('close')) return;
+    this.socketReader.release();
     this.#applyInputEvent('stop');
     this.#reader.input.clear();
     this.#writer.release();

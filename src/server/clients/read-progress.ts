@@ -1,92 +1,95 @@
-import type { Clock } from '../../base/clock.ts';
-import type { Replica } from '../../replica/replica.ts';
+import type { Socket } from 'node:net';
+import { thisPlatform } from '../../base/platform.ts';
+import { THRESHOLDS } from '../sharing/limits.ts';
 import type { AcceptBursts } from './accept-bursts.ts';
+import type { ArrivalBound } from './arrival-bound.ts';
+import { ArrivalEpochs } from './arrival-epochs.ts';
+import type { PortServices } from './connection-host.ts';
+import type { SocketReader } from './socket-reader.ts';
 
 /** A node that has just caught up may reject request IDs for twice this long. Shorter intervals cost idle CPU time. */
 const SAMPLE_INTERVAL_MS = 250;
 
+type Services = Pick<PortServices, 'clock' | 'replica' | 'memory' | 'limits'>;
+
+interface DatedConnection {
+  readonly socketReader: SocketReader;
+  /** Null if the connection's protocol has no request IDs. */
+  readonly arrivalBound: ArrivalBound | null;
+}
+
 /**
- * Tracks the epoch of the request records (`kv/request-records.ts`) up to which the node has read its sockets.
+ * Dates what waits in the kernel's queues, which are the listen backlog and each HTTP socket, in epochs of the request
+ * records (`kv/request-records.ts`).
  *
  * The applied epoch would be too recent: a node that was frozen for an hour may catch up before it reads a request that
- * has waited as long in a socket, or in the listen backlog. A sample of the applied epoch therefore counts only at the
- * next timer, after the event loop has polled the sockets again. No local clock is compared, because they may all stop
- * while a machine is suspended.
+ * has waited as long. So a sample of that epoch counts only once everything that a queue held at the time has left it:
+ * when the queue has been empty, or has delivered as much as it can hold. No local clock is compared, because they may
+ * all stop while a machine is suspended.
  */
 export class ReadProgress {
-  /** Input that is read from now on has reached the machine in this epoch or later, if its socket was being polled. */
-  epoch = 0;
-  /** The same for connections that are accepted from now on. */
-  backlogEpoch = 0;
-  /** How many samples have counted so far. */
-  sampleCount = 0;
-  readonly #clock: Clock;
-  readonly #replica: Pick<Replica, 'view'>;
-  readonly #acceptBursts: Pick<AcceptBursts, 'takeBacklogWasEmpty'>;
+  readonly #services: Services;
+  readonly #acceptBursts: AcceptBursts;
+  readonly #connections: Iterable<DatedConnection>;
+  /** By `AcceptBursts.acceptingIterations`. */
+  readonly #backlog = new ArrivalEpochs();
+  /** The latest sample after which the event loop has polled the sockets. */
+  #polledEpoch = 0;
+  /** Null unless `#continueSweeps` is scheduled. */
+  #sweeping: SocketReader[] | null = null;
 
-  constructor(clock: Clock, replica: Pick<Replica, 'view'>, acceptBursts: Pick<AcceptBursts, 'takeBacklogWasEmpty'>) {
-    this.#clock = clock;
-    this.#replica = replica;
+  constructor(services: Services, acceptBursts: AcceptBursts, connections: Iterable<DatedConnection>) {
+    this.#services = services;
     this.#acceptBursts = acceptBursts;
+    this.#connections = connections;
   }
 
   /** Call before the HTTP port is opened. Returns a function that stops sampling. */
   start(): () => void {
-    let sample = this.#replica.view.requestRecords.epoch;
+    const { clock, replica } = this.#services;
+    let sample = replica.view.requestRecords.epoch;
     let cancel = () => {};
     const step = () => {
-      this.epoch = sample;
-      if (this.#acceptBursts.takeBacklogWasEmpty()) this.backlogEpoch = sample;
-      this.sampleCount++;
-      sample = this.#replica.view.requestRecords.epoch;
-      cancel = this.#clock.after(SAMPLE_INTERVAL_MS, step);
+      this.#polledEpoch = sample;
+      sample = replica.view.requestRecords.epoch;
+      this.#dateBacklog(sample);
+      this.#dateConnections(sample);
+      cancel = clock.after(SAMPLE_INTERVAL_MS, step);
     };
     step();
     return () => cancel();
   }
 
-  /** Calls `callback` after the event loop has polled the sockets once more. Does nothing without an HTTP port. */
-  afterNextPoll(callback: () => void): void {
-    if (this.sampleCount > 0) this.#clock.endOfIteration(() => this.#clock.endOfIteration(callback));
-  }
-}
-
-/** An epoch from before the first request in one connection's input had completely reached the machine. */
-export class ArrivalBound {
-  epoch: number;
-  readonly #progress: ReadProgress;
-  /** Until this sample, the socket may still hold input from before it was accepted or resumed. */
-  #firstValidSample: number;
-  #isAwaitingQuietPoll = false;
-  #hadActivity = false;
-
-  constructor(progress: ReadProgress) {
-    this.#progress = progress;
-    this.epoch = progress.backlogEpoch;
-    this.#firstValidSample = progress.sampleCount + 2;
+  /** Returns an epoch from before the first byte of a new connection. With TLS, that byte follows the handshake. */
+  epochOfAccepted(socket: Socket): number {
+    return 'encrypted' in socket ? this.#polledEpoch : this.#backlog.at(this.#acceptBursts.acceptingIterations);
   }
 
-  /** @param isBehindRequest whether a complete request is waiting in the input, whose epoch the new bytes then share */
-  onInput(isBehindRequest: boolean): void {
-    this.#hadActivity = true;
-    if (!isBehindRequest && this.#progress.sampleCount >= this.#firstValidSample) this.epoch = this.#progress.epoch;
+  #dateBacklog(sample: number): void {
+    const position = this.#acceptBursts.acceptingIterations;
+    const capacity = this.#services.limits.backlogMax * thisPlatform.backlogFactor + 1;
+    if (this.#acceptBursts.takeBacklogWasEmpty()) this.#backlog.mark(position, this.#polledEpoch);
+    this.#backlog.mark(position + capacity, sample);
   }
 
-  /** A client that sends large values may be paused more often than samples are taken, so this waits for no sample. */
-  onResumed(): void {
-    this.#firstValidSample = Number.POSITIVE_INFINITY;
-    this.#hadActivity = true;
-    if (!this.#isAwaitingQuietPoll) this.#awaitQuietPoll();
+  #dateConnections(sample: number): void {
+    const { clock, replica, memory, limits } = this.#services;
+    const behind: SocketReader[] = [];
+    for (const { arrivalBound, socketReader } of this.#connections) {
+      if (arrivalBound === null) continue;
+      arrivalBound.renew(replica.view.requestRecords);
+      if (socketReader.nextEpoch !== sample) behind.push(socketReader);
+    }
+    if (behind.length === 0) return;
+    const budgetBytes = memory.isUnderPressure ? 0 : limits.heldBytesMax * THRESHOLDS.sweepMemoryRatio;
+    for (const reader of behind) reader.sweep(sample, budgetBytes / behind.length);
+    if (this.#sweeping === null) clock.endOfIteration(this.#continueSweeps);
+    this.#sweeping = behind;
   }
 
-  /** A poll that delivers nothing shows that the socket is empty. */
-  #awaitQuietPoll(): void {
-    this.#isAwaitingQuietPoll = true;
-    this.#hadActivity = false;
-    this.#progress.afterNextPoll(() => {
-      this.#isAwaitingQuietPoll = false;
-      if (this.#hadActivity) this.#awaitQuietPoll();
-      else this.#firstValidSample = 0;
-    });
-  }
+  readonly #continueSweeps = (): void => {
+    const unfinished = this.#sweeping?.filter((reader) => reader.continueSweep()) ?? [];
+    this.#sweeping = unfinished.length > 0 ? unfinished : null;
+    if (this.#sweeping !== null) this.#services.clock.endOfIteration(this.#continueSweeps);
+  };
 }

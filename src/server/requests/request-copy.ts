@@ -7,8 +7,9 @@ import {
   MAY_WAIT_OFFSET,
   REQUEST_BLOCK_BYTES,
 } from '../../kv/operations/request-id.ts';
+import type { RequestRecords } from '../../kv/request-records.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
-import type { RequestIdentity } from '../../requests/request.ts';
+import type { RequestId, RequestIdentity } from '../../requests/request.ts';
 import { parseBasicAuth } from '../access/credentials.ts';
 import type { Proposer } from './proposals.ts';
 import type { Slot } from './slots.ts';
@@ -69,13 +70,24 @@ function rejectionOf(quotaMessage: string): WriteCommand {
   return scratchCommand.begin(Op.reject, text, 0, 0).setStorageFields(0, 0, 0, text.length);
 }
 
+/** Returns whether no request with this ID has a record. */
+export function isUndecided(id: RequestId, records: RequestRecords): boolean {
+  return records.store.find(Buffer.from(sha256(scopeOf(id)), 'latin1'), 0, ID_BYTES) === undefined;
+}
+
 /**
- * Nodes of different releases must compute the same hashes. The user is the one that the request names, even on a node
- * without logins, so that both kinds of nodes agree while logins are being enabled.
+ * The user is the one that the request names, even on a node without logins, so that both kinds of nodes agree while
+ * logins are being enabled.
  */
-function writeHashes({ id, authorization, head, body }: RequestIdentity, block: Buffer): void {
+function scopeOf({ id, authorization }: RequestId): string {
   const user = authorization === undefined ? '' : (parseBasicAuth(authorization)?.user ?? '');
-  const scope = JSON.stringify([user, id]);
+  return JSON.stringify([user, id]);
+}
+
+/** Nodes of different releases must compute the same hashes. */
+function writeHashes(identity: RequestIdentity, block: Buffer): void {
+  const { head, body } = identity;
+  const scope = scopeOf(identity);
   block.write(sha256(scope), 0, ID_BYTES, 'latin1');
   block.write(sha256(scope + JSON.stringify(head) + sha256(body)), ID_BYTES, FINGERPRINT_BYTES, 'latin1');
 }

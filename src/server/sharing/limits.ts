@@ -85,6 +85,8 @@ export const DEFAULT_CLIENT_LIMITS = {
   shutdownGraceMs: 50,
   /** The listen backlog, like memcached's -b. */
   backlogMax: 1024,
+  /** The most unread input that a socket can hold. A node sets it if the operating system reports it. */
+  socketBufferBytesMax: Number.POSITIVE_INFINITY,
 };
 
 export type ClientLimits = Readonly<typeof DEFAULT_CLIENT_LIMITS>;
@@ -124,6 +126,8 @@ export const THRESHOLDS = {
   // The port's memory, as fractions of `heldBytesMax`.
   /** Above this, the per-connection limits shrink, and large writes no longer wait for each other. */
   memoryPressureRatio: 1 / 2,
+  /** What the sweeps of all sockets may read ahead (`SocketReader`). By itself, it causes no memory pressure. */
+  sweepMemoryRatio: 1 / 4,
   /** Connections are closed until the usage is down to this, so that the next scan is not due at once. */
   memoryAfterEvictionRatio: 7 / 8,
   /** The growth since the last scan of all connections that justifies another one. */

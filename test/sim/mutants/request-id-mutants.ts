@@ -2,6 +2,10 @@ import type { Mutant } from './mutant.ts';
 
 const RECORDS = 'kv/request-records.ts';
 const WAITER = 'server/clients/waiting-add.ts';
+const PROGRESS = 'server/clients/read-progress.ts';
+const SOCKET = 'server/clients/socket-reader.ts';
+const BOUND = 'server/clients/arrival-bound.ts';
+const ARRIVAL_TEST = 'test/server/clients/read-progress.test.ts';
 const HTTP_TEST = 'test/server/clients/request-ids.test.ts';
 const TABLE_TEST = 'test/kv/request-records.test.ts';
 
@@ -19,33 +23,81 @@ export const requestIdMutants: readonly Mutant[] = [
     name: 'copy-has-applied-epoch',
     fault: 'takes a request for new because the node has caught up',
     file: 'server/clients/client-state.ts',
-    find: 'this.#connection.arrivalBound;',
-    replace: 'this.replica.view.requestRecords;',
+    find: 'this.#connection.arrivalBound?.epoch ?? 0;',
+    replace: 'this.replica.view.requestRecords.epoch;',
     retries: true,
   },
   {
     name: 'backlog-counts-as-read',
     fault: 'takes a request for new although it waited in the listen backlog',
-    file: 'server/clients/read-progress.ts',
-    find: 'this.epoch = progress.backlogEpoch;',
-    replace: 'this.epoch = progress.epoch;',
+    file: PROGRESS,
+    find: 'position + capacity',
+    replace: 'position',
+    retries: true,
+  },
+  {
+    name: 'busy-backlog-is-late',
+    fault: 'rejects new connections while the listen backlog is never empty',
+    file: PROGRESS,
+    find: 'this.#backlog.mark(position + capacity, sample);',
+    replace: '',
     retries: true,
   },
   {
     name: 'paused-socket-counts-as-read',
     fault: 'takes a request for new although it waited in a paused socket',
-    file: 'server/clients/connection.ts',
-    find: 'this.arrivalBound.onResumed();',
+    file: SOCKET,
+    find: 'this.#mustHoldChunks && this.#sweep === null',
+    replace: 'this.#mustHoldChunks',
+    retries: true,
+  },
+  {
+    name: 'busy-socket-is-late',
+    fault: 'rejects the requests of a socket that is never empty',
+    file: SOCKET,
+    find: 'this.heldBytes > sweep.heldBytesMax',
+    replace: 'this.#isConnectionPaused',
+    retries: true,
+  },
+  {
+    name: 'copy-has-epoch-of-last-byte',
+    fault: 'takes a request for new because its end has just arrived',
+    file: BOUND,
+    find: '- input.length + paddingBytes',
+    replace: '- 1',
+    retries: true,
+  },
+  {
+    name: 'slow-upload-is-late',
+    fault: 'rejects a request whose body takes long to arrive',
+    file: PROGRESS,
+    find: 'arrivalBound.renew(replica.view.requestRecords);',
     replace: '',
     retries: true,
   },
   {
-    name: 'later-input-renews-copy',
-    fault: 'takes a buffered request for new because more bytes have arrived',
-    file: 'server/clients/connection.ts',
-    find: 'onInput(hasWaitingRequest(this.#inputState))',
-    replace: 'onInput(false)',
-    test: HTTP_TEST,
+    name: 'decided-upload-is-renewed',
+    fault: 'keeps a half-received copy fresh until its record has expired',
+    file: BOUND,
+    find: '&& isUndecided(id, records)',
+    replace: '',
+    retries: true,
+  },
+  {
+    name: 'sleeping-upload-is-renewed',
+    fault: 'renews a half-received copy after the node has slept through the life of its record',
+    file: BOUND,
+    find: 'this.epoch !== records.epoch - 1',
+    replace: 'false',
+    retries: true,
+  },
+  {
+    name: 'empty-line-ages-request',
+    fault: 'dates a request by the empty line after the previous one',
+    file: BOUND,
+    find: '+ paddingBytes',
+    replace: '',
+    test: ARRIVAL_TEST,
   },
   {
     name: 'sleeping-waiter-is-renewed',

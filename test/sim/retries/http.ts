@@ -14,6 +14,9 @@ export interface HttpResponse {
   readonly body: string;
 }
 
+/** Sends the bytes of a request, possibly in pieces and over time. */
+export type Transmission = (bytes: Buffer, send: (piece: Buffer) => void) => void;
+
 export const USER = 'app';
 
 /** A client's HTTP connection, which may pipeline requests. It is never closed unless the client says so. */
@@ -33,7 +36,11 @@ export class HttpConnection {
   }
 
   /** `receive` gets null if the connection breaks. */
-  send({ method, target, headers, body = '' }: HttpRequest, receive: (response: HttpResponse | null) => void): void {
+  send(
+    { method, target, headers, body = '' }: HttpRequest,
+    receive: (response: HttpResponse | null) => void,
+    transmit: Transmission = (bytes, send) => send(bytes),
+  ): void {
     if (!this.isOpen) {
       receive(null);
       return;
@@ -41,7 +48,8 @@ export class HttpConnection {
     const fields = { host: 'localhost', 'content-length': body.length, ...basicAuth(USER), ...headers };
     const head = Object.entries(fields).map(([name, value]) => `${name}: ${value}\r\n`);
     this.#receivers.push(receive);
-    this.#socket?.send(Buffer.from(`${method} ${target} HTTP/1.1\r\n${head.join('')}\r\n${body}`));
+    const bytes = Buffer.from(`${method} ${target} HTTP/1.1\r\n${head.join('')}\r\n${body}`);
+    transmit(bytes, (piece) => this.#socket?.send(piece));
   }
 
   halfClose(): void {

@@ -10,7 +10,7 @@ import { emptyRun, type RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
 import { Faults, MINUTE_MS } from './faults.ts';
 import { USER } from './http.ts';
-import { HELD_INPUT_BYTES_MAX, HELD_KEY, Requests } from './requests.ts';
+import { HELD_INPUT_BYTES_MAX, HELD_KEY, LOAD_MS, Requests } from './requests.ts';
 import { LIMITED_PREFIX, Workload } from './workload.ts';
 
 /**
@@ -23,13 +23,15 @@ import { LIMITED_PREFIX, Workload } from './workload.ts';
  * ```
  *
  * All copies of a request must get the same final response, and take effect as one linearizable operation (model.ts).
- * While nothing is wrong, every copy must get that response, also after a long idle time.
+ * While nothing is wrong, every copy must get that response, also after a long idle time, and while a socket or a
+ * listen backlog is never empty.
  */
 
 const FAULT_PHASE_MS = 25 * MINUTE_MS;
 /** Longer than any wait for a lock, so that every copy has been answered. */
 const SETTLE_MS = 31 * MINUTE_MS;
 const SMALL_STORE_BYTES = 24 * 1024;
+const SLOW_ITERATION_MS = 30;
 
 /** The timing is slow, because an hour of heartbeats would otherwise take most of a run. */
 function planOf(seed: number, random: Random): Plan {
@@ -38,7 +40,7 @@ function planOf(seed: number, random: Random): Plan {
     ...plan,
     timing: { heartbeatIntervalMs: 1_500, tickMs: 750, electionTimeoutMs: 4_500, requestTimeoutMs: 10_000 },
     network: { ...plan.network, redialMs: 1_000, idleTimeoutMs: 10_000 },
-    iterationMs: random.pick([0.05, 30]),
+    iterationMs: random.pick([0.05, SLOW_ITERATION_MS]),
     limits: {
       ...plan.limits,
       storeBytesMax: random.chance(0.1) ? SMALL_STORE_BYTES : 1 << 30,
@@ -49,7 +51,7 @@ function planOf(seed: number, random: Random): Plan {
       checkpointIntervalMs: 2 * MINUTE_MS,
       probeIntervalMs: Infinity,
     },
-    window: { heldInputBytesMax: HELD_INPUT_BYTES_MAX },
+    window: { heldInputBytesMax: HELD_INPUT_BYTES_MAX, backlogMax: 600 },
     inParts: random.pick([plan.inParts, plan.inParts, { largeCommandBytes: 1, partBytesMax: 30 }]),
     hashInterval: 16,
   };
@@ -71,6 +73,13 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const startSome = () => {
     for (let count = 1 + random.below(4); count > 0; count--) workload.startOne();
   };
+  const startLoad = () => {
+    const node = random.pick(nodes);
+    // With short iterations, a flood would need millions of connections.
+    if (plan.iterationMs === SLOW_ITERATION_MS && random.chance(0.5)) node.floodBacklog(50, LOAD_MS);
+    else requests.startPipeline(node);
+    world.after(random.between(LOAD_MS / 2, LOAD_MS), startSome);
+  };
 
   const users = { [USER]: { write: [''] } };
   for (const node of nodes) {
@@ -91,6 +100,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   };
   work();
   while (world.nowMs < FAULT_PHASE_MS && world.violation === null) {
+    if (random.chance(0.4)) startLoad();
     pass(random.pick([2_000, 20_000, 2 * MINUTE_MS]));
     startSome();
     pass(random.pick([0, 5, 200]));

@@ -1,0 +1,110 @@
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { connect as connectTls, createSecureContext } from 'node:tls';
+import { expect, it, onTestFinished } from 'vitest';
+import { type Cluster, type ClusterOptions, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { ask } from '../support/http-client.ts';
+import { PASSWORD, USER } from '../support/secure-cluster.ts';
+import { throttle } from '../support/slowness.ts';
+import { connectText } from '../support/text-client.ts';
+
+/** By default, long enough for two epochs of the records to begin. */
+const LOAD_MS = 1000 * Number(process.env['RAFTKV_SECONDS'] ?? 45);
+const USES_REAL_TIME = process.env['RAFTKV_REAL_TIME'] !== undefined;
+const HEADERS = `Host: localhost\r\nAuthorization: Basic ${btoa(`${USER}:${PASSWORD}`)}\r\n`;
+const requestOf = (what: string, body: string, fields = HEADERS) =>
+  `${what} HTTP/1.1\r\n${fields}Content-Length: ${body.length}\r\n\r\n${body}`;
+
+async function start(options: ClusterOptions) {
+  const cluster = await startCluster({ httpOrigins: [], ...options });
+  onTestFinished(() => cluster.stop());
+  await untilHighestLevel(cluster);
+  const [follower = 0, other = 0] = await cluster.followers();
+  return { cluster, follower, other };
+}
+
+it('a write takes effect once although a node was frozen for twelve minutes with half of it', async () => {
+  const { cluster, follower, other } = await start({
+    nodeFlags: () => ['--import', join(import.meta.dirname, 'stepped-clock.mjs')],
+  });
+  const portOf = (id: number) => cluster.node(id).httpPort ?? 0;
+  const what = 'POST /transactions?requestId=1';
+  const body = JSON.stringify({
+    operations: [
+      { op: 'sumup', key: 'n' },
+      { op: 'set', key: 'large', value: 'x'.repeat(900_000) },
+    ],
+  });
+  const copy = requestOf(what, body, 'Host: localhost\r\n');
+  const client = await connectText(portOf(follower));
+  onTestFinished(() => client.destroy());
+  cluster.pause(follower);
+  client.send(copy.slice(0, 450_000));
+  await expect.poll(async () => (await ask(portOf(other), what, { body })).status).toBe(200);
+  while ((await cluster.metric(other, 'raftkv_request_ids')) > 0) {
+    if (!USES_REAL_TIME) for (const id of cluster.running()) process.kill(cluster.pid(id), 'SIGWINCH');
+    await setTimeout(USES_REAL_TIME ? 60_000 : 200);
+  }
+  cluster.resume(follower);
+  await expect.poll(async () => (await ask(portOf(follower), 'DELETE /items/none?requestId=2')).status).toBe(404);
+  client.send(copy.slice(450_000));
+  expect(await client.reply('}\n')).toContain('REQUEST_DELAYED');
+  expect((await ask(portOf(other), 'GET /items/n')).body).toBe('1');
+});
+
+function connectorOf(cluster: Cluster, id: number, isSecure: boolean): () => Socket {
+  const address = { host: '127.0.0.1', port: cluster.node(id).httpPort ?? 0 };
+  if (!isSecure) return () => connect(address);
+  const [ca, cert, key] = ['ca.crt', 'client.crt', 'client.key'].map((name) =>
+    readFileSync(join(cluster.folder, 'certs', name)),
+  );
+  const secureContext = createSecureContext({ ca, cert, key });
+  return () => connectTls({ ...address, secureContext });
+}
+
+/** Keeps `depth` writes in flight until `endMs`, and counts the responses by their status or reason. */
+function write(socket: Socket, depth: number, endMs: number, counts: Record<string, number>): Promise<unknown> {
+  const put = () => requestOf(`PUT /items/key?requestId=${randomUUID()}`, 'x'.repeat(100));
+  let inFlight = 0;
+  let partialLine = '';
+  const refill = () => {
+    socket.write(Array.from({ length: depth - inFlight }, put).join(''));
+    inFlight = depth;
+  };
+  refill();
+  socket.setEncoding('latin1').on('data', (chunk: string) => {
+    const text = partialLine + chunk;
+    const end = text.lastIndexOf('\n') + 1;
+    partialLine = text.slice(end);
+    for (const [name] of text.slice(0, end).matchAll(/(?<=HTTP\/1.1 )\d+|REQUEST_\w+/g)) {
+      counts[name] = (counts[name] ?? 0) + 1;
+      if (/^\d/.test(name)) inFlight--;
+    }
+    if (performance.now() < endMs) refill();
+    else if (inFlight === 0) socket.destroy();
+  });
+  return new Promise((resolve) => socket.on('error', () => {}).on('close', resolve));
+}
+
+it.each([
+  { name: 'a deep pipeline', clients: 1, depth: 4000, secure: false, isThrottled: false },
+  { name: 'deep TLS pipelines to a throttled node', clients: 2, depth: 1500, secure: true, isThrottled: true },
+  { name: '1,000 short connections', clients: 1000, depth: 1, secure: false, isThrottled: false },
+  { name: '1,000 short connections to a throttled node', clients: 1000, depth: 1, secure: false, isThrottled: true },
+])('no write is rejected as late under $name', async ({ name, clients, depth, secure, isThrottled }) => {
+  const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
+  if (isThrottled) onTestFinished(throttle(cluster, follower));
+  const open = connectorOf(cluster, follower, secure);
+  const endMs = performance.now() + LOAD_MS;
+  const counts: Record<string, number> = {};
+  const runClient = async () => {
+    while (performance.now() < endMs) await write(open(), depth, depth === 1 ? 0 : endMs, counts);
+  };
+  await Promise.all(Array.from({ length: clients }, runClient));
+  console.log(name, counts);
+  expect(counts).toHaveProperty('204');
+  expect(counts).not.toHaveProperty('REQUEST_DELAYED');
+});
