@@ -1,11 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { permissionsSchema } from '../../src/config/permissions-file.ts';
+import { buildOpenApiDocument } from '../../src/http/openapi.ts';
 import { cliSections } from './cli.ts';
 import { replaceSections } from './markdown.ts';
 import { renderMetricsPage } from './metrics.ts';
+import { jsonSchema, renderConfigType } from './schemas.ts';
 import { settingsSections } from './settings.ts';
 
-/** The pages of the manual that have generated parts. */
+/** The pages of the manual that have generated parts, and the other files that are generated from the source. */
 
 export interface GeneratedPage {
   /** Relative to the repository. */
@@ -21,7 +24,16 @@ function withSections(path: string, sections: () => Record<string, string>): Gen
   return { path, render: () => replaceSections(readFileSync(absolutePath(path), 'utf8'), sections()) };
 }
 
+function jsonFile(path: string, content: () => object): GeneratedPage {
+  return { path, render: () => `${JSON.stringify(content(), null, 2)}\n` };
+}
+
+/** `cluster.schema.json` comes first, because the reference of the settings is generated from it. */
 export const GENERATED_PAGES: readonly GeneratedPage[] = [
+  jsonFile('cluster.schema.json', jsonSchema),
+  jsonFile('permissions.schema.json', () => jsonSchema(permissionsSchema, 'src/config/permissions-file.ts')),
+  { path: 'src/config/cluster-config.ts', render: renderConfigType },
+  jsonFile('docs/openapi.json', buildOpenApiDocument),
   withSections('docs/reference/cli.md', cliSections),
   withSections('docs/reference/configuration.md', settingsSections),
   { path: 'docs/reference/metrics.md', render: renderMetricsPage },

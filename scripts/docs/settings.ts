@@ -4,7 +4,7 @@ import { code, table } from './markdown.ts';
 
 /**
  * Generates the tables of docs/reference/configuration.md from cluster.schema.json, which
- * test/config/json-schema.test.ts in turn generates from src/config/schema.ts.
+ * schemas.ts in turn generates from src/config/schema.ts.
  */
 
 /** The subset of JSON Schema that the tables use. */

@@ -1,6 +1,6 @@
 /**
  * The content of cluster.json, as an object. Relative paths in the object are resolved against the working directory.
- * Generated from `schema.ts`: after a change there, run test/config/json-schema.test.ts with --update.
+ * Generated from `schema.ts`: after a change there, run `npm run docs`.
  */
 export interface ClusterConfig {
   /**

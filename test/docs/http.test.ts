@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { buildOpenApiDocument } from '../../src/http/openapi.ts';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
@@ -81,12 +80,6 @@ describe('docs/reference/http-api.md', () => {
       expect(stdout).toBe(printed.join(''));
     });
   }
-});
-
-it('docs/openapi.json describes the requests of the HTTP port (after a change, run this test with --update)', async () => {
-  await expect(`${JSON.stringify(buildOpenApiDocument(), null, 2)}\n`).toMatchFileSnapshot(
-    join(root, 'docs/openapi.json'),
-  );
 });
 
 function escapeText(part: string): string {

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { permissionsSchema } from '../../src/config/permissions-file.ts';
 import { configSchema } from '../../src/config/schema.ts';
+
+/** Derives the JSON schemas and the type `ClusterConfig` from the schemas that validate the files. */
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -16,7 +16,7 @@ function fieldComments(file: string): Map<string, string> {
 }
 
 /** A schema for editors, with a description of every field. By default, that of cluster.json. */
-function jsonSchema(source: z.core.$ZodType = configSchema, file = 'src/config/schema.ts'): object {
+export function jsonSchema(source: z.core.$ZodType = configSchema, file = 'src/config/schema.ts'): object {
   const comments = fieldComments(file);
   const schema = z.toJSONSchema(source, {
     target: 'draft-7',
@@ -67,32 +67,12 @@ function typeOf(part: Part, indent: string): string {
 }
 
 /** Renders the schema as a TypeScript interface, so that applications do not need zod for it. */
-function typeScript(): string {
+export function renderConfigType(): string {
   const { $schema, ...properties } = (jsonSchema() as Part).properties ?? {};
   const head = `/**
  * The content of cluster.json, as an object. Relative paths in the object are resolved against the working directory.
- * Generated from \`schema.ts\`: after a change there, run test/config/json-schema.test.ts with --update.
+ * Generated from \`schema.ts\`: after a change there, run \`npm run docs\`.
  */
 export interface ClusterConfig `;
   return `${head}${typeOf({ ...jsonSchema(), properties }, '')}\n`;
 }
-
-describe('the type ClusterConfig', () => {
-  it('matches the schema of cluster.json (after a change, run this test with --update)', async () => {
-    await expect(typeScript()).toMatchFileSnapshot(join(root, 'src/config/cluster-config.ts'));
-  });
-});
-
-describe('cluster.schema.json', () => {
-  it('matches the schema that validates cluster.json (after a change, run this test with --update)', async () => {
-    const file = join(root, 'cluster.schema.json');
-    await expect(`${JSON.stringify(jsonSchema(), null, 2)}\n`).toMatchFileSnapshot(file);
-  });
-});
-
-describe('permissions.schema.json', () => {
-  it('matches the schema that validates the permissions file (after a change, run this test with --update)', async () => {
-    const schema = jsonSchema(permissionsSchema, 'src/config/permissions-file.ts');
-    await expect(`${JSON.stringify(schema, null, 2)}\n`).toMatchFileSnapshot(join(root, 'permissions.schema.json'));
-  });
-});
