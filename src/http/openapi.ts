@@ -1,5 +1,6 @@
+import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import { jsonReply } from './replies.ts';
-import { type Operation, type Parameter, ROUTES } from './routes.ts';
+import { acceptsRequestId, type Operation, type Parameter, ROUTES } from './routes.ts';
 import { OPERATIONS } from './transactions.ts';
 
 /** The description of all requests, as OpenAPI 3.1. docs/openapi.json is the same. */
@@ -39,6 +40,7 @@ const BODY_CONTENT_BY_TYPE = {
   transaction: jsonObjectContent({
     operations: {
       type: 'array',
+      maxItems: TRANSACTION_COMMANDS_MAX,
       items: {
         type: 'object',
         required: ['op'],
@@ -97,6 +99,15 @@ const READ_HEADERS = {
   },
 };
 
+const REPLAY_HEADER = {
+  'Idempotent-Replayed': {
+    description: 'True if an earlier request with this requestId produced the response. Absent otherwise.',
+    schema: { type: 'boolean' },
+  },
+};
+/** The results that are recorded for a request ID. */
+const RECORDED_STATUSES = [200, 204, 404, 409, 412, 507];
+
 const COMMON_ERROR_RESPONSES: Readonly<Record<number, string>> = {
   400: 'The request is invalid. Nothing was changed.',
   401: 'Authentication is required, or the credentials are wrong.',
@@ -112,12 +123,12 @@ const describeParameter = (where: 'query' | 'header', name: string, { descriptio
   schema: schema ?? { type: 'string' },
 });
 
-function describeResponse(
-  { responseBodyType, statusesWithEtag }: Operation,
-  method: string,
-  status: number,
-  description: string,
-) {
+function describeResponse(operation: Operation, method: string, status: number, description: string) {
+  const { responseBodyType, statusesWithEtag } = operation;
+  const headers = {
+    ...(statusesWithEtag?.includes(status) && (method === 'PUT' ? ETAG_HEADER : READ_HEADERS)),
+    ...(acceptsRequestId(operation) && RECORDED_STATUSES.includes(status) && REPLAY_HEADER),
+  };
   const success = status === 200 && responseBodyType ? BODY_CONTENT_BY_TYPE[responseBodyType] : undefined;
   const content =
     status >= 400
@@ -125,7 +136,7 @@ function describeResponse(
       : success;
   return {
     description,
-    ...(statusesWithEtag?.includes(status) && { headers: method === 'PUT' ? ETAG_HEADER : READ_HEADERS }),
+    ...(Object.keys(headers).length > 0 && { headers }),
     ...(content && method !== 'HEAD' && { content }),
   };
 }

@@ -9,12 +9,13 @@ import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
 import { OPENAPI_RESPONSE } from './openapi.ts';
 import { badRequestReply, CONTINUE_RESPONSE, conditionFailed, encodeHttpResponse, errorReply } from './replies.ts';
+import { fingerprintedParts, hasIdempotencyKey, rejectionOfRequestId } from './request-ids.ts';
 import {
+  acceptsRequestId,
   ITEM_PATH,
   type Method,
   matchRoutePath,
   type Operation,
-  REQUEST_ID_BYTES_MAX,
   ROUTES,
   WRITE_PARAMETERS,
 } from './routes.ts';
@@ -104,6 +105,8 @@ export class HttpParser<User = unknown> extends Request {
   user: User | null = null;
   /** The user name, if the last call to `parse` has found a wrong name or password. */
   failedUser: string | null = null;
+  /** Called for a write that has an `Idempotency-Key` header, but no request ID. */
+  onIdempotencyKeyIgnored: (head: RequestHead) => void = () => {};
   readonly #accessGuard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
@@ -254,7 +257,8 @@ export class HttpParser<User = unknown> extends Request {
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
     if (isEmptyCondition || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
       return this.replyWith(BAD_CONDITION, consumed);
-    if (!this.#readRequestId(head, query)) return this.replyWith(BAD_REQUEST_ID, consumed);
+    const badRequestId = this.#readRequestId(operation, head, query);
+    if (badRequestId !== null) return this.replyWith(badRequestId, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
     switch (operation.id) {
       case 'getItem':
@@ -274,21 +278,23 @@ export class HttpParser<User = unknown> extends Request {
     }
   }
 
-  /** Returns false if the request has an invalid ID. */
-  #readRequestId({ method, path, fields }: RequestHead, query: ReadonlyMap<string, string>): boolean {
+  /** Returns an error response if the request has an invalid ID. */
+  #readRequestId(operation: Operation, head: RequestHead, query: ReadonlyMap<string, string>): Buffer | null {
     const id = query.get('requestId');
-    if (id === undefined) return true;
-    if (id === '' || id.length > REQUEST_ID_BYTES_MAX) return false;
-    const { ifMatch, ifNoneMatch } = this.responseOptions;
+    if (id === undefined) {
+      if (acceptsRequestId(operation) && hasIdempotencyKey(head)) this.onIdempotencyKeyIgnored(head);
+      return null;
+    }
+    const rejection = rejectionOfRequestId(id, query);
+    if (rejection !== null) return rejection;
     this.identity = {
       id,
-      authorization: fields.get('authorization'),
-      // A proxy may encode the path differently. The TTL stays text, because a long one depends on the node's clock.
-      head: [method, decodeUri(path) ?? path, ifMatch, ifNoneMatch, query.get('ttl'), query.get('keepTtl')],
+      authorization: head.fields.get('authorization'),
+      head: fingerprintedParts(operation, head, query),
       body: this.#body.subarray(this.valueStart, this.valueEnd),
       neverMatches: false,
     };
-    return true;
+    return null;
   }
 
   /** Key and value are ranges of the input if neither needs decoding. Otherwise both are copied to `source`. */
@@ -392,7 +398,7 @@ export class HttpParser<User = unknown> extends Request {
 
   #readTransaction({ fields }: RequestHead, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
-    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs());
+    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), this.identity !== null);
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
       return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);
@@ -476,10 +482,6 @@ const BAD_KEY = badRequestReply(
 const BAD_CONDITION = badRequestReply(
   'the If-Match or If-None-Match header is invalid for this request',
   'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
-);
-const BAD_REQUEST_ID = badRequestReply(
-  `requestId must be 1 to ${REQUEST_ID_BYTES_MAX} bytes long; nothing was changed`,
-  'Generate a new UUID for each write, and reuse it for the retries of that write.',
 );
 const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
   'partial writes are not supported',

@@ -111,8 +111,9 @@ export function connectionLimitReply(why: string): Buffer {
 
 export const REQUEST_ID_REUSED = errorReply({
   status: 422,
-  error: 'nothing was changed: a different request has used this requestId',
-  remedy: 'Generate a new ID for each write, and resend a request unchanged.',
+  error: 'this request changed nothing, but an earlier, different request with this requestId may have taken effect',
+  remedy:
+    'If this is a retry, resend the original request byte for byte: with a new ID, it could take effect twice. Only a new write gets a new ID.',
   reason: 'REQUEST_ID_REUSED',
 });
 export const REQUEST_DELAYED = errorReply({

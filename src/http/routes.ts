@@ -1,3 +1,4 @@
+import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import { WAIT_MS_MAX } from '../requests/wait.ts';
 
 /** The routes of the HTTP API. The parser dispatches on them, and openapi.ts generates their description. */
@@ -7,6 +8,8 @@ export interface Parameter {
   readonly description: string;
   /** Defaults to a string. */
   readonly schema?: object;
+  /** Set if it has no effect on what a write stores. Otherwise, all copies with one request ID must agree on it. */
+  readonly isExemptFromFingerprint?: true;
 }
 
 type Parameters = Readonly<Record<string, Parameter>>;
@@ -42,9 +45,11 @@ const REQUEST_ID_QUERY: Parameters = {
     description:
       'A random string, new for each write. All copies of the request that reach a node within ten minutes take effect at most once, and get the same final response.',
     schema: { type: 'string', minLength: 1, maxLength: REQUEST_ID_BYTES_MAX },
+    isExemptFromFingerprint: true,
   },
 };
-const REQUEST_ID_REUSED = 'A different request has used this requestId. Nothing was changed.';
+const REQUEST_ID_REUSED =
+  'A different request has used this requestId, and may have taken effect. This one changed nothing.';
 
 export const ITEM_PATH = '/items/';
 
@@ -82,11 +87,13 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
           description:
             "With If-None-Match: *, waits up to this long in the key's lock queue, and stores the item at its turn. After a 412, the request never takes effect. With 0, it fails if the item exists or has waiters.",
           schema: { type: 'integer', minimum: 0, maximum: WAIT_MS_MAX },
+          isExemptFromFingerprint: true,
         },
         waitedMs: {
           description:
             'With waitMs, how long earlier requests for this lock have waited. It keeps their place in the queue.',
           schema: { type: 'integer', minimum: 0 },
+          isExemptFromFingerprint: true,
         },
         ...REQUEST_ID_QUERY,
       },
@@ -142,8 +149,9 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       requestBodyType: 'transaction',
       responses: {
         200: 'The transaction was committed. `cas` is the new ETag, without quotes, of every written item.',
+        400: `The transaction is invalid, has more than ${TRANSACTION_COMMANDS_MAX} operations, or its keys and values are too large. Nothing was changed.`,
         409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
-        413: 'The transaction is too large. Nothing was changed.',
+        413: 'The body is too large. Nothing was changed.',
         422: REQUEST_ID_REUSED,
         507: 'A quota is full. Nothing was changed. A full store gives 409 with the reason outOfMemory.',
       },
@@ -160,10 +168,15 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   },
 };
 
+export function acceptsRequestId({ query }: Operation): boolean {
+  return query?.['requestId'] !== undefined;
+}
+
 /** The query parameters of all operations that accept a request ID. */
 export const WRITE_PARAMETERS: readonly string[] = Object.values(ROUTES)
   .flatMap((route) => Object.values(route))
-  .flatMap(({ query = {} }) => ('requestId' in query ? Object.keys(query) : []));
+  .filter(acceptsRequestId)
+  .flatMap(({ query = {} }) => Object.keys(query));
 
 /** Returns the key of `ROUTES` that matches `path`, or null. */
 export function matchRoutePath(path: string): string | null {

@@ -1,11 +1,17 @@
 import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../base/errors.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import { CommandList, fitsTransaction } from '../kv/operations/command-list.ts';
+import {
+  CommandList,
+  fitsTransaction,
+  TRANSACTION_COMMANDS_MAX,
+  TRANSACTION_EXTRA_BYTES_MAX,
+} from '../kv/operations/command-list.ts';
 import { Op, WriteCommand } from '../kv/operations/operations.ts';
 import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
+import { findMisplacedField } from './misplaced-fields.ts';
 import { readTimeToLive, readUint64 } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
@@ -49,6 +55,7 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
 
 /** The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects. */
 const JSON_STRUCTURAL_CHARACTERS_MAX = 8000;
+const OPERATIONS_LIMIT = `a transaction can have at most ${TRANSACTION_COMMANDS_MAX} operations`;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COMMA = 0x2c;
@@ -58,8 +65,13 @@ const OPEN_BRACKET = 0x5b;
 const scratchCommand = new WriteCommand();
 
 /** Returns an error message if the body is not a valid transaction. */
-export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): TransactionRequest | string {
-  if (!isWithinStructureLimit(body)) return 'the body has too many JSON elements';
+export function readTransaction(
+  body: Buffer,
+  itemBytesMax: number,
+  nowMs: number,
+  hasRequestId = false,
+): TransactionRequest | string {
+  if (!isWithinStructureLimit(body)) return `the body has too many JSON elements: ${OPERATIONS_LIMIT}`;
   if (!isUtf8(body)) return 'the body is not valid UTF-8';
   let content: unknown;
   try {
@@ -69,6 +81,9 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
   }
   const operations: unknown = Object(content).operations;
   if (!Array.isArray(operations) || operations.length === 0) return 'the body must be {"operations": [ … ]}';
+  if (operations.length > TRANSACTION_COMMANDS_MAX) return `the transaction is too large: ${OPERATIONS_LIMIT}`;
+  const misplaced = findMisplacedField(Object(content), hasRequestId);
+  if (misplaced !== null) return misplaced;
   const list = new CommandList(0, body.length);
   const commands: Command[] = [];
   for (const operation of operations) {
@@ -79,7 +94,8 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
         ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}`
         : fillScratchCommand(traits, fields, nowMs);
     if (traits === undefined || problem !== null) return `operation ${commands.length + 1}: ${problem}`;
-    if (!fitsTransaction(list, scratchCommand, itemBytesMax)) return 'the transaction is too large';
+    if (!fitsTransaction(list, scratchCommand, itemBytesMax))
+      return `the transaction is too large: its keys and values exceed limits.itemBytesMax by over ${TRANSACTION_EXTRA_BYTES_MAX} bytes`;
     list.add(scratchCommand);
     commands.push(traits.command);
   }

@@ -16,6 +16,14 @@ const RECORD_EPOCHS = 34;
 /** Records may take this fraction of the store limit, in addition to the items. */
 export const RECORDS_FRACTION_MAX = 0.5;
 
+/** What operators see of the records. */
+export interface RequestIdsSummary {
+  readonly count: number;
+  readonly bytes: number;
+  /** See `RequestRecords.usage`. */
+  readonly usage: number;
+}
+
 /** Nobody subscribes to records. */
 class IgnoredChanges extends RecentChanges {
   override add(): void {}
@@ -57,6 +65,10 @@ export class RequestRecords {
 
   get #hasExpiredRecords(): boolean {
     return this.store.earliestExpiryMs <= this.epoch;
+  }
+
+  summary(storeBytesMax: number): RequestIdsSummary {
+    return { count: this.store.items, bytes: this.store.bytes, usage: this.usage(storeBytesMax) };
   }
 
   /** How close the user with the most records is to being rejected, which happens at 1. */
@@ -141,10 +153,14 @@ function encodeResult({ code, text, detail }: Result): string {
 
 function decodeResult(encoded: string, cas: Cas): Result {
   const [code, ...words] = encoded.split(' ') as [ResultCode, ...string[]];
-  if (code === 'committed')
-    return { code, text: '', detail: { kind: 'commit', cas: Number(cas), results: words.map(decodeOperationResult) } };
-  if (code === 'notCommitted')
-    return { code, text: '', detail: { kind: 'refusal', position: Number(words[0]), reason: words[1] as ResultCode } };
+  if (code === 'committed') {
+    const results = words.map(decodeOperationResult);
+    return { code, text: '', detail: { kind: 'commit', cas: Number(cas), results, isReplay: true } };
+  }
+  if (code === 'notCommitted') {
+    const reason = words[1] as ResultCode;
+    return { code, text: '', detail: { kind: 'refusal', position: Number(words[0]), reason, isReplay: true } };
+  }
   return { code, text: words.join(' '), detail: { kind: 'replay', cas } };
 }
 

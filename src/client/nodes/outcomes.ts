@@ -35,10 +35,12 @@ const REMEDIES: Record<ErrorReason, string> = {
   INVALID_JSON: 'Read the item as text, or store it with setJson.',
 };
 
+const TRANSACTION_LIMITS_REMEDY =
+  'Split the transaction. It can have at most 1000 reads and writes, and about limits.itemBytesMax of data.';
+
 /** The refusals that are due to the request or its item, rather than to a limit that the cluster has reached. */
 const REFUSAL_REASONS: ReadonlyMap<string, ErrorReason> = new Map([
   [texts.OBJECT_TOO_LARGE, 'TOO_LARGE'],
-  [texts.TRANSACTION_TOO_LARGE, 'TOO_LARGE'],
   [texts.NON_NUMERIC, 'NOT_A_NUMBER'],
 ]);
 
@@ -96,6 +98,8 @@ export function permissionDeniedError(line: string): RaftkvError {
 
 /** @param line a response that `classifyReply` calls `refused`, or the reply that made a transaction fail */
 export function refusedError(line: string, message = describeReply(line)): RaftkvError {
+  if (line === texts.TRANSACTION_TOO_LARGE)
+    return failureError('REQUEST_REFUSED', { message, reason: 'TOO_LARGE', remedy: TRANSACTION_LIMITS_REMEDY });
   const text = line.replace('SERVER_ERROR ', '');
   const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
   return text.startsWith(texts.QUOTA_EXCEEDED_PREFIX)

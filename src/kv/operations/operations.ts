@@ -252,6 +252,11 @@ export type ResultDetail =
   | TransactionRejectionDetail
   | ReplayDetail;
 
+/** Whether a result is the recorded one of an earlier copy with the same request ID. */
+export function isReplay(detail: ResultDetail | null): boolean {
+  return detail !== null && (detail.kind === 'replay' || 'isReplay' in detail);
+}
+
 /** Marks the recorded result of an earlier copy of a single write. */
 interface ReplayDetail {
   readonly kind: 'replay';
@@ -286,6 +291,7 @@ interface TransactionCommitDetail {
   readonly cas: number;
   /** One result per command. Empty for a retry in a session, which does not cache results of unbounded size. */
   readonly results: readonly Result[];
+  readonly isReplay?: true;
 }
 
 export interface TransactionRejectionDetail {
@@ -293,6 +299,7 @@ export interface TransactionRejectionDetail {
   /** The 1-based position of the first rejected command in the transaction. */
   readonly position: number;
   readonly reason: ResultCode;
+  readonly isReplay?: true;
 }
 
 /** A result without its item. Single-item writes pass these fields as arguments instead, to avoid an allocation. */

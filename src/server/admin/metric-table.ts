@@ -213,6 +213,10 @@ const COUNTERS: MetricTable<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
+  raftkv_request_ids_replayed_total: {
+    help: 'Number of writes that got the recorded response of an earlier copy with the same request ID.',
+    read: ({ clients }) => clients?.counters.replayed_request_ids ?? null,
+  },
   raftkv_request_ids_refused_total: {
     help: 'Number of writes rejected because their request ID was reused, they were delayed, or there was no space.',
     label: 'reason',

@@ -82,8 +82,7 @@ export async function openClientPort(options: ClientPortOptions) {
       return host.replica.lockWaiters.size;
     },
     get requestIds() {
-      const records = host.replica.view.requestRecords;
-      return { count: records.store.items, bytes: records.store.bytes, usage: records.usage(options.storeBytesMax) };
+      return host.replica.view.requestRecords.summary(options.storeBytesMax);
     },
     get subscribers() {
       return host.subscribers.summary();

@@ -151,6 +151,7 @@ export function createPortServices(
   const protocols = createProtocols(
     { ...options, ...state, clients, startedAtMs: clock.monotonicMs() },
     options.http ?? { ownHost: options.host, origins: [] },
+    rateLimitedLog,
   );
   return { ...state, protocols };
 }

@@ -1,4 +1,5 @@
 import { LIMIT_REMEDIES } from '../../base/errors.ts';
+import type { RateLimitedLog } from '../../base/logger.ts';
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
 import { type AccessGuard, HttpParser, type ResponseOptions } from '../../http/parser.ts';
 import {
@@ -20,7 +21,7 @@ import {
   TOO_MANY_CONNECTIONS_REPLY,
 } from '../../http/replies.ts';
 import { matchesEtagCondition } from '../../http/values.ts';
-import type { ResultCode } from '../../kv/operations/operations.ts';
+import { isReplay, type ResultCode } from '../../kv/operations/operations.ts';
 import { ttlSecondsLeft } from '../../memcached/items.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
@@ -65,6 +66,19 @@ const FAILURE_REPLIES: Protocol['failures'] = {
     diskFull: DISK_FULL,
   },
 };
+
+const IDEMPOTENCY_KEY_IGNORED = new Error(
+  'an HTTP write has an Idempotency-Key header, which is ignored, and no requestId, so a retry can take effect twice',
+);
+
+export function warnOfIdempotencyKeys(parser: HttpParser, log: RateLimitedLog): void {
+  parser.onIdempotencyKeyIgnored = ({ fields }) =>
+    log.warn('idempotency key', IDEMPOTENCY_KEY_IGNORED, {
+      code: 'IDEMPOTENCY_KEY_IGNORED',
+      remedy: "Add a requestId to the URL of each write. Go's net/http resends a request with this header by itself.",
+      userAgent: fields.get('user-agent'),
+    });
+}
 
 export function createHttpProtocol(
   limits: ParserLimits,
@@ -193,9 +207,12 @@ function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext):
   output.latin1(`HTTP/1.1 ${status}date: ${formatHttpDate(nowMs)}\r\n`);
   const { closesConnection, origin } = slotResponseOptions(slot);
   if (closesConnection) output.latin1('connection: close\r\n');
+  const isReplayed = isReplay(slot.detail);
+  if (isReplayed) output.latin1('idempotent-replayed: true\r\n');
   if (origin === '') return;
   output.latin1(`access-control-allow-origin: ${origin}\r\naccess-control-allow-credentials: true\r\n`);
-  output.latin1('access-control-expose-headers: etag, raftkv-ttl\r\nvary: origin\r\n');
+  const exposed = isReplayed ? 'etag, idempotent-replayed' : 'etag, raftkv-ttl';
+  output.latin1(`access-control-expose-headers: ${exposed}\r\nvary: origin\r\n`);
 }
 
 let cachedHttpDate = '';

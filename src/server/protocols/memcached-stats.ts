@@ -49,6 +49,9 @@ export interface StatsSources {
   readonly clients: { readonly connections: ReadonlySet<ConnectionInfo> };
 }
 
+/** `stats` lists the counters that it publishes, because a released name can never be removed. */
+type NumericCounter = { [Name in keyof Counters]: Counters[Name] extends number ? Name : never }[keyof Counters];
+
 /** The bytes of a slab page in memcached. A larger item has a page of its own. */
 const SLAB_PAGE_BYTES = 1024 * 1024;
 
@@ -158,19 +161,7 @@ function generalStats({
 }: StatsSources): Stat[] {
   const status = replica.status();
   const cpu = process.cpuUsage();
-  const {
-    total_connections,
-    rejected_connections,
-    bytes_read,
-    bytes_written,
-    store_too_large,
-    store_no_memory,
-    failed_reads,
-    failed_writes,
-    sessions_refused,
-    refused_request_ids: _refusedRequestIds,
-    ...rest
-  } = counters;
+  const counted = (...names: NumericCounter[]) => names.map((name): Stat => [name, counters[name]]);
   return [
     ['pid', process.pid],
     ['uptime', Math.floor((clock.monotonicMs() - startedAtMs) / 1000)],
@@ -182,15 +173,14 @@ function generalStats({
     ['rusage_system', formatMicrosAsSeconds(cpu.system)],
     ['max_connections', limits.connectionsMax],
     ['curr_connections', connections.size],
-    ['total_connections', total_connections],
-    ['rejected_connections', rejected_connections],
+    ...counted('total_connections', 'rejected_connections'),
     ['connection_structures', connections.size],
-    ...Object.entries(rest),
+    ...counted('cmd_get', 'cmd_set', 'cmd_flush', 'cmd_touch', 'cmd_meta', 'get_hits', 'get_misses'),
+    ...counted('delete_hits', 'delete_misses', 'incr_hits', 'incr_misses', 'decr_hits', 'decr_misses'),
+    ...counted('cas_hits', 'cas_misses', 'cas_badval', 'touch_hits', 'touch_misses', 'auth_cmds', 'auth_errors'),
+    ...counted('idle_kicks', 'memory_kicks', 'log_watcher_skipped', 'log_watcher_sent'),
     ['log_watchers', watchers.size],
-    ['store_too_large', store_too_large],
-    ['store_no_memory', store_no_memory],
-    ['bytes_read', bytes_read],
-    ['bytes_written', bytes_written],
+    ...counted('store_too_large', 'store_no_memory', 'bytes_read', 'bytes_written'),
     ['limit_maxbytes', storeBytesMax],
     ['accepting_conns', connections.size < limits.connectionsMax ? 1 : 0],
     ['threads', 1],
@@ -203,12 +193,21 @@ function generalStats({
 }
 
 /** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
-function raftStats({ version, cluster, files, replica }: StatsSources): Stat[] {
+function raftStats({ version, cluster, files, replica, storeBytesMax }: StatsSources): Stat[] {
   const paths = { data_directory: files?.directory, config_file: files?.config };
   const identity = Object.entries({ cluster, ...paths, deployed: files?.isDeployed ? 'yes' : undefined }).flatMap(
     ([name, value]): Stat[] => (value === undefined ? [] : [[name, encodeURI(value)]]),
   );
-  return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...identity];
+  const requestIds = replica.view.requestRecords.summary(storeBytesMax);
+  return [
+    ['raftkv_version', version],
+    ['role', replica.status().role],
+    ...numericRaftStats(replica),
+    ['request_ids', requestIds.count],
+    ['request_ids_bytes', requestIds.bytes],
+    ['request_ids_usage_ratio', requestIds.usage.toFixed(6)],
+    ...identity,
+  ];
 }
 
 function numericRaftStats(replica: Replica): Stat[] {

@@ -1,9 +1,10 @@
+import type { RateLimitedLog } from '../../base/logger.ts';
 import type { UserDirectory } from '../../memcached/login.ts';
 import type { Credentials, User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { createBinaryProtocol } from './binary.ts';
-import { createHttpProtocol } from './http.ts';
+import { createHttpProtocol, warnOfIdempotencyKeys } from './http.ts';
 import { createAccessGuard, type HttpAccess } from './http-access.ts';
 import { type StatsSources, statsReply } from './memcached-stats.ts';
 import { createTextProtocol } from './text.ts';
@@ -21,6 +22,7 @@ export type { HttpAccess };
 export function createProtocols(
   sources: StatsSources,
   httpAccess: HttpAccess,
+  log: RateLimitedLog,
 ): Readonly<Record<'clientPort' | 'httpPort', Protocol>> {
   const { clock, counters, credentials, limits } = sources;
   const memcached = {
@@ -28,10 +30,11 @@ export function createProtocols(
     users: credentials && withLoginCounters(credentials, counters),
     stats: (subject: string, user: User | null) => statsReply(subject, sources, user),
   };
-  return {
-    clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)),
-    httpPort: createHttpProtocol(limits, createAccessGuard(httpAccess, credentials, counters), () => clock.wallMs()),
-  };
+  const httpPort = createHttpProtocol(limits, createAccessGuard(httpAccess, credentials, counters), () =>
+    clock.wallMs(),
+  );
+  warnOfIdempotencyKeys(httpPort.parser, log);
+  return { clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)), httpPort };
 }
 
 function withLoginCounters(credentials: Credentials, counters: Counters): UserDirectory<User> {

@@ -1,4 +1,4 @@
-import type { ResultCode } from '../../kv/operations/operations.ts';
+import { isReplay, type ResultCode } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import { argumentOf } from '../../requests/arguments.ts';
 import { Command, type CounterGroup, commandSpecOf } from '../../requests/commands.ts';
@@ -48,6 +48,7 @@ export function newCounters() {
     bytes_written: 0,
     failed_reads: zeroFailureCounts(),
     failed_writes: zeroFailureCounts(),
+    replayed_request_ids: 0,
     refused_request_ids: { requestIdReused: 0, requestLate: 0, tooManyRequestIds: 0 },
   };
 }
@@ -56,6 +57,7 @@ export type Counters = ReturnType<typeof newCounters>;
 
 /** Counts a request that has been answered, in any protocol. `recordFetch` counts the keys that it has read. */
 export function countResult(slot: Slot, counters: Counters): void {
+  if (isReplay(slot.detail)) counters.replayed_request_ids++;
   count(commandSpecOf(slot.command).counters, slot.code, slot, counters);
 }
 

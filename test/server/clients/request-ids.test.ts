@@ -1,46 +1,12 @@
 import { describe, expect, it } from 'vitest';
+import { silentLogger } from '../../../src/base/logger.ts';
 import { REQUEST_ID_LEVEL } from '../../../src/base/versions.ts';
-import type { ClientPortOptions } from '../../../src/server/clients/connection-host.ts';
-import { newClient, serveStore } from '../../support/client-port.ts';
-import { FakeReplica, type FakeReplicaOptions } from '../../support/fake-replica.ts';
+import { newClient } from '../../support/client-port.ts';
 import { ask, type HttpRequest } from '../../support/http-client.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 import { basicAuth, credentialsOf, loginsOf, permissionsOf } from '../../support/users.ts';
-
-const PATIENCE = { timeout: 60_000, interval: 5 };
-const ABSENT = { 'if-none-match': '*' };
-const transactionOf = (...operations: object[]) => ({ body: JSON.stringify({ operations }) });
-const COUNT = transactionOf({ op: 'sumup', key: 'n' });
-const rawPut = (target: string, fields = '') =>
-  `PUT ${target} HTTP/1.1\r\nHost: localhost\r\n${fields}Content-Length: 1\r\n\r\nv`;
-
-/** A store whose time passes only on request. */
-async function serve(options: Partial<ClientPortOptions> = {}, replicaOptions: FakeReplicaOptions = {}) {
-  const { clock, advance } = createManualClock();
-  advance(1_800_000_000_000);
-  const replica = new FakeReplica({ clock, ...replicaOptions });
-  const addNode = async (nodeOptions: Partial<ClientPortOptions>) => {
-    const http = { host: '127.0.0.1', port: 0, ownHost: '127.0.0.1', origins: [] };
-    const { server } = await serveStore({ shutdownGraceMs: 0 }, replica, { clock, http, ...nodeOptions });
-    const port = server.httpPort ?? 0;
-    const send = async (what: string, request?: HttpRequest) => {
-      const { status, headers, body } = await ask(port, what, request);
-      return { status, etag: headers.etag, body };
-    };
-    const hasWaiters = (count: number) => expect.poll(() => server.lockWaiters, PATIENCE).toBe(count);
-    return { server, port, send, hasWaiters };
-  };
-  const pass = (seconds: number) => {
-    for (let left = seconds; left > 0; left--) {
-      advance(1000);
-      replica.applyClockEntry();
-    }
-  };
-  return { ...(await addNode(options)), addNode, replica, pass };
-}
-
-const reasonOf = ({ status, body }: { status: number; body: string }) => `${status} ${JSON.parse(body).reason}`;
+import { ABSENT, COUNT, PATIENCE, rawPut, reasonOf, serve, transactionOf } from './request-id-store.ts';
 
 describe('the copies of a write with a request ID', () => {
   it.each([
@@ -58,7 +24,7 @@ describe('the copies of a write with a request ID', () => {
     [200, 'POST /transactions?', transactionOf({ op: 'sumup', key: 'b', by: 7 }, { op: 'delete', key: 'a' })],
     [409, 'POST /transactions?', transactionOf({ op: 'delete', key: 'a' }, { op: 'incr', key: 'b' })],
   ])('all get the %i of `%s`, and use up their ID', async (status, what, request) => {
-    const { send, pass, replica } = await serve();
+    const { send, pass, replica, port, server } = await serve();
     await send('PUT /items/a', { body: 'old' });
     const copy = () => send(`${what}requestId=7`, request);
     const [first, concurrent] = await Promise.all([copy(), copy()]);
@@ -67,6 +33,8 @@ describe('the copies of a write with a request ID', () => {
     await send('PUT /items/b', { body: '1' });
     pass(600);
     expect(await copy()).toEqual(first);
+    expect((await ask(port, `${what}requestId=7`, request)).headers['idempotent-replayed']).toBe('true');
+    expect(server.counters.replayed_request_ids).toBe(3);
     expect((await send('DELETE /items/other?requestId=7')).status).toBe(422);
     expect([...replica.machine.entries()].map(([key, { value }]) => key + value)).toEqual(['b1']);
   });
@@ -111,10 +79,27 @@ describe('the copies of a write with a request ID', () => {
     expect(await send('PUT /items/q:1?requestId=1', { body: 'v' })).toEqual(stored);
   });
 
-  it('run again without a request ID, whatever their Idempotency-Key', async () => {
-    const { send, server } = await serve();
+  it('run again without a request ID, whatever their Idempotency-Key, which is logged once', async () => {
+    const warnings: object[] = [];
+    const { send, server, pass } = await serve({
+      logger: { ...silentLogger, warn: (fields) => warnings.push(fields) },
+    });
     for (let i = 0; i < 2; i++) await send('POST /transactions', { ...COUNT, headers: { 'idempotency-key': 'x' } });
     expect([(await send('GET /items/n')).body, server.requestIds.count]).toEqual(['2', 0]);
+    pass(60);
+    for (const what of ['GET /items/n', 'DELETE /items/n?requestId=1'])
+      expect((await send(what, { headers: { 'idempotency-key': 'x' } })).status).toBeLessThan(300);
+    expect(warnings).toMatchObject([{ code: 'IDEMPOTENCY_KEY_IGNORED' }]);
+  });
+
+  it('are marked as replays, also for a web page, but the first is not', async () => {
+    const origin = 'https://shop.example';
+    const { port } = await serve({ http: { host: '127.0.0.1', port: 0, ownHost: '127.0.0.1', origins: [origin] } });
+    const headersOf = async (query: string) =>
+      (await ask(port, `POST /transactions${query}`, { ...COUNT, headers: { origin } })).headers;
+    const all = [await headersOf('?requestId=1'), await headersOf('?requestId=1'), await headersOf('')];
+    expect(all.map((headers) => headers['idempotent-replayed'])).toEqual([undefined, 'true', undefined]);
+    expect(all[1]?.['access-control-expose-headers']).toContain('idempotent-replayed');
   });
 });
 
