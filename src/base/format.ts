@@ -85,3 +85,9 @@ export const capitalize = (text: string): string => text.charAt(0).toUpperCase()
 export function toSentence(text: string): string {
   return /[.!?]$/.test(text) ? capitalize(text) : `${capitalize(text)}.`;
 }
+
+/** Rounds down, so that only everything is 100%. */
+export function percentText(part: number, whole: number): string {
+  const percent = Math.floor((100 * part) / whole);
+  return percent === 0 && part > 0 ? '<1%' : `${percent}%`;
+}

@@ -215,9 +215,14 @@ function watchCapacity(assembly: NodeAssembly): () => CapacityProblem[] {
     readUsage() {
       const { replica: opened, clients } = components;
       if (opened === null || clients === null || !assembly.readiness.current().ready) return null;
-      const { isFull, rejectedWhileFull, counters } = clients;
-      const rejections = { store: counters.store_no_memory, connections: rejectedWhileFull };
-      return { storeBytes: opened.replica.status().storeBytes, isAtConnectionLimit: isFull, rejections };
+      const { isFull, rejectedWhileFull, counters, requestIds } = clients;
+      const rejections = {
+        store: counters.store_no_memory,
+        connections: rejectedWhileFull,
+        requestIds: counters.refused_request_ids.tooManyRequestIds,
+      };
+      const { storeBytes } = opened.replica.status();
+      return { storeBytes, isAtConnectionLimit: isFull, requestIdsUsage: requestIds.usage, rejections };
     },
   });
   closers.push(repeat(systemClock, CAPACITY_CHECK_INTERVAL_MS, async () => void check()));

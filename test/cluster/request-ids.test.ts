@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, type ClusterOptions, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
+import { runCommandInProcess } from '../support/command-in-process.ts';
 import { ask } from '../support/http-client.ts';
 
 const ALL = [1, 2, 3];
@@ -81,4 +82,47 @@ it('a request ID is refused until an upgrade or a restore from 1.0.0 is finished
   expect(await restored.command('snapshot', 'restore', backup)).toMatchObject({ code: 0 });
   await startAll(restored);
   await expectRefusalUntilFinished(restored);
+});
+
+it('mistakes with a request ID get an error, and change nothing', async () => {
+  const cluster = await create({ inProcess: true });
+  await startAll(cluster);
+  const { httpPort = 0 } = cluster.node(1);
+  const responses = [
+    await count(cluster, 1, 'undefined'),
+    await ask(httpPort, 'POST /transactions', { body: JSON.stringify({ requestId: 'a', ...JSON.parse(COUNT.body) }) }),
+    await ask(httpPort, 'PUT /items/lock?requestId=a?ttl=30', { body: 'ada' }),
+  ];
+  expect(responses.map(({ status }) => status)).toEqual([400, 400, 400]);
+  await expect.poll(async () => JSON.parse((await ask(httpPort, 'GET /items')).body).items).toEqual([]);
+});
+
+it('operators see the records, and a full table is a health problem that does not block a restart', async () => {
+  const cluster = await create({
+    inProcess: true,
+    quickElections: false,
+    settings: { limits: { storeBytesMax: 2 ** 20, itemBytesMax: 2 ** 16 } },
+  });
+  await startAll(cluster);
+  for (const id of ['a', 'b', 'b']) await countOnce(cluster, 1, id);
+  expect(await cluster.metric(1, 'raftkv_request_ids_replayed_total')).toBeGreaterThan(0);
+  await cluster.caughtUp();
+  const backup = join(cluster.folder, 'backup.snapshot');
+  await cluster.command('snapshot', 'save', backup);
+  for (const command of ['status', 'usage'])
+    expect((await cluster.command(command)).stdout).toContain('Request IDs: 2 records');
+  expect(JSON.parse((await cluster.command('usage', '--json')).stdout).requestIds).toMatchObject({ count: 2 });
+  expect((await runCommandInProcess(['snapshot', 'inspect', backup])).stdout).toContain('2 request IDs');
+
+  const operations = Array.from({ length: 1000 }, (_, i) => ({ op: 'delete', key: `${i}` }));
+  let id = 0;
+  const fill = () =>
+    ask(cluster.node(1).httpPort ?? 0, `POST /transactions?requestId=${id++}`, {
+      body: JSON.stringify({ operations }),
+    });
+  await expect.poll(async () => (await fill()).body, { interval: 1 }).toContain('REQUEST_IDS_FULL');
+  const problem = expect.stringContaining('Health problem: the table of request IDs is full');
+  expect(await cluster.command('status', '--strict')).toMatchObject({ code: 1, stdout: problem });
+  expect(await cluster.command('status', '--wait')).toMatchObject({ code: 0 });
+  expect(cluster.lines().join()).toContain('REQUEST_IDS_FULL');
 });

@@ -1,5 +1,6 @@
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
+import type { NodeStatus } from '../../server/feed/reading.ts';
 import { UsageError } from '../terminal/output.ts';
 import { loadOperatorAccess, type OperatorAccess } from './admin-client.ts';
 import { createMembersClient } from './members-client.ts';
@@ -107,8 +108,8 @@ export function mergeReports(reports: readonly NodeReport[], newer: readonly Nod
 }
 
 /** Returns the most up-to-date status among the nodes that have the main cluster id. */
-export function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
-  let newest: ReplicaStatus | null = null;
+export function newestStatus(reports: readonly NodeReport[]): NodeStatus | null {
+  let newest: NodeStatus | null = null;
   for (const { response } of filterByClusterId(reports, mainClusterId(reports))) {
     const replica = response?.replica;
     if (!replica?.voters) continue;

@@ -19,6 +19,7 @@ import {
   type NodeReport,
   requireStatusAccess,
 } from '../admin/node-status.ts';
+import { describeRequestIds } from '../admin/request-ids.ts';
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
@@ -270,6 +271,7 @@ function describeAsTable(overview: ClusterOverview): string {
     leader === 0
       ? `Cluster ${cluster} has no leader that a majority of its ${pluralize(voters.length, 'voter')} follows.`
       : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
+    ...describeRequestIds(newestStatus(reports)?.requestIds),
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...[...findAccessDifferences(reports), ...reports.flatMap(nodeWarnings)].map((warning) => `Warning: ${warning}.`),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),

@@ -34,7 +34,8 @@ export function buildHeadline(view: ClusterView): Headline {
 function describeRejections({ nodes }: ClusterView): string {
   const full = nodes.flatMap(({ reachable, sample }) => (reachable ? (sample?.full ?? []) : []));
   if (full.includes('store')) return 'The store is full.';
-  return full.includes('connections') ? 'New clients are being rejected.' : '';
+  if (full.includes('connections')) return 'New clients are being rejected.';
+  return full.includes('requestIds') ? 'New request IDs are being rejected.' : '';
 }
 
 const findNode = ({ nodes }: ClusterView, id: number): NodeView | undefined => nodes.find((node) => node.id === id);

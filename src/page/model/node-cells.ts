@@ -4,6 +4,7 @@ import {
   durationText,
   formatCountWithNoun,
   millisecondsText,
+  percentText,
   UNKNOWN_PLACEHOLDER,
 } from '../../base/format.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
@@ -61,8 +62,12 @@ export const COLUMNS: readonly Column[] = [
   },
   {
     name: 'Store',
-    cell: ({ items, storeBytes, storeBytesMax }) =>
-      cell(bytesText(storeBytes), formatCountWithNoun(items, 'item'), clampedRatio(storeBytes, storeBytesMax)),
+    cell: ({ items, storeBytes, storeBytesMax, requestIds }) =>
+      cell(
+        bytesText(storeBytes),
+        `${formatCountWithNoun(items, 'item')}${describeRequestIds(requestIds)}`,
+        clampedRatio(storeBytes, storeBytesMax),
+      ),
   },
   {
     name: 'Disk',
@@ -92,6 +97,11 @@ export const COLUMNS: readonly Column[] = [
     },
   },
 ];
+
+function describeRequestIds(requestIds: NodeSample['requestIds']): string {
+  if (!requestIds?.count) return '';
+  return `, ${formatCountWithNoun(requestIds.count, 'request ID')} (${percentText(Math.min(1, requestIds.usage), 1)} full)`;
+}
 
 /**
  * Describes a node's subscribers, their lag and the memory used for them. Returns an empty string if there are no

@@ -3,15 +3,17 @@ import { bytesText } from '../../base/format.ts';
 import type { Logger } from '../../base/logger.ts';
 
 /**
- * Detects that a node rejects requests because its store or its connection table is full. Neither affects readiness,
- * because reads, deletes and the operator's cleanup still work. A user at their own quota is not reported here.
+ * Detects that a node rejects requests because its store, its connection table or its table of request IDs is full.
+ * None affects readiness, because reads and the operator's cleanup still work. A full quota is not reported here.
  */
 
-export type Resource = 'store' | 'connections';
+export type Resource = 'store' | 'connections' | 'requestIds';
 
 interface CapacityUsage {
   readonly storeBytes: number;
   readonly isAtConnectionLimit: boolean;
+  /** See `RequestRecords.usage`. */
+  readonly requestIdsUsage: number;
   /** Cumulative counts, which `stats reset` may lower. */
   readonly rejections: Readonly<Record<Resource, number>>;
 }
@@ -55,11 +57,17 @@ const RESOURCES = {
     code: 'CONNECTIONS_FULL',
     remedy: 'Find the cause with `raftkv usage`, or raise limits.connectionsMax and the open file limit.',
   },
+  requestIds: {
+    name: 'the table of request IDs',
+    rejected: 'HTTP writes',
+    code: 'REQUEST_IDS_FULL',
+    remedy: 'Raise limits.storeBytesMax on every node, or omit the requestId from writes that are safe to repeat.',
+  },
 } as const;
 
 /** Returns `check`, which lists the current problems, and logs when one begins or ends. */
 export function createCapacityCheck(options: CapacityOptions): () => CapacityProblem[] {
-  const trackers = [trackResource('store', options), trackResource('connections', options)];
+  const trackers = (Object.keys(RESOURCES) as Resource[]).map((resource) => trackResource(resource, options));
   return () => {
     const usage = options.readUsage();
     return usage === null ? [] : trackers.map((update) => update(usage)).filter(({ message }) => message !== '');
@@ -102,5 +110,8 @@ function describeIfFull(resource: Resource, usage: CapacityUsage, { nodeId, limi
     case 'connections':
       if (!usage.isAtConnectionLimit) return '';
       return `the connection table of node ${nodeId} is full: new clients are rejected`;
+    case 'requestIds':
+      if (usage.requestIdsUsage < 1) return '';
+      return 'the table of request IDs is full for at least one user: its HTTP writes with a new requestId are rejected until older IDs expire, or limits.storeBytesMax is raised';
   }
 }

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
 import { certificateExpiryMs, type TlsIdentity } from '../../base/tls.ts';
+import type { RequestIdsSummary } from '../../kv/request-records.ts';
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { TcpTransport } from '../../transport/transport.ts';
@@ -12,6 +13,8 @@ export interface NodeStatus extends ReplicaStatus {
   readonly full?: readonly Resource[];
   /** `healthProblem` without the problems of `full`; absent before version 0.5.0. */
   readonly replicaProblem?: string;
+  /** Absent before version 1.2.0, and until the client port is open. */
+  readonly requestIds?: RequestIdsSummary | undefined;
 }
 
 /**
@@ -102,7 +105,7 @@ export function createMetricsReader(
       ...constants,
       uptimeSeconds: Math.floor((clock.monotonicMs() - startedAtMs) / 1000),
       ...readiness(),
-      status,
+      status: status && { ...status, requestIds: clients?.requestIds },
       replica: parts.replica?.metrics ?? null,
       members: status?.role === 'leader' ? (parts.replica?.replica.members() ?? null) : null,
       transport: transport?.stats() ?? null,

@@ -19,6 +19,7 @@ export function buildSample(reading: NodeMetricsReading, observed: TracedFields)
     ...describeReplica(status),
     slowness: status.slowness,
     full: status.full && [...status.full],
+    requestIds: status.requestIds,
     diskFreeBytes: disk?.freeBytes ?? null,
     diskSizeBytes: disk?.sizeBytes ?? null,
     connections: clients?.connections ?? 0,

@@ -77,7 +77,7 @@ export const nodeSampleSchema = z.object({
   reason: textSchema,
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: textSchema,
-  /** What is full, so that the node rejects requests: `store` or `connections`. Added in version 0.4.0. */
+  /** What is full, so that the node rejects requests: a `Resource`. Added in version 0.4.0. */
   full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
@@ -119,6 +119,8 @@ export const nodeSampleSchema = z.object({
   /** The total size of all items, and the limit above which writes are rejected. */
   storeBytes: nonNegativeSchema,
   storeBytesMax: nonNegativeSchema,
+  /** See `RequestIdsSummary`. Added in version 1.2.0. */
+  requestIds: z.optional(z.object({ count: nonNegativeSchema, bytes: nonNegativeSchema, usage: nonNegativeSchema })),
   /** The number of open client connections, and the limit. */
   connections: nonNegativeSchema,
   connectionsMax: nonNegativeSchema,

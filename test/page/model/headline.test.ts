@@ -33,6 +33,7 @@ it('a node that is restoring its data counts toward the total', () => {
 
 it.each([
   ['store', 'The store is full.'],
+  ['requestIds', 'New request IDs are being rejected.'],
   ['connections', 'New clients are being rejected.'],
 ])('a node with full %s takes over the headline while it is reachable', (resource, title) => {
   const sample = sampleWith({ full: [resource] });

@@ -5,7 +5,12 @@ import { createCapacityCheck } from '../../../src/server/feed/capacity.ts';
 const MIB = 2 ** 20;
 
 function startCheck(storeBytesMax = 16 * MIB) {
-  const usage = { storeBytes: 0, isAtConnectionLimit: false, rejections: { store: 0, connections: 0 } };
+  const usage = {
+    storeBytes: 0,
+    isAtConnectionLimit: false,
+    requestIdsUsage: 0,
+    rejections: { store: 0, connections: 0, requestIds: 0 },
+  };
   const logged: string[] = [];
   const log = (_: object, message: string) => void logged.push(message);
   let nowMs = 0;
@@ -35,7 +40,7 @@ describe('the capacity check', () => {
     expect(fullAfter(3600)).toEqual(expected);
   });
 
-  it.each(['store', 'connections'] as const)(
+  it.each(['store', 'connections', 'requestIds'] as const)(
     'reports %s rejections until they stop, and logs both once',
     (resource) => {
       const { usage, logged, fullAfter } = startCheck();

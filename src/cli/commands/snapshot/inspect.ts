@@ -1,3 +1,4 @@
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
 import { readBackup, staleNote } from '../../history/backup-file.ts';
 import { jsonText, print } from '../../terminal/output.ts';
@@ -8,6 +9,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
   const { clusterName, writer, index, term, byteLength, chunks, isStale } = head;
   const { clusterId, voters, learners } = configuration;
   const { items, storeBytes, timeMs } = state;
+  const records = state.requestRecords.store;
   const facts = {
     cluster: clusterName,
     clusterId,
@@ -19,6 +21,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
     chunks,
     items,
     storeBytes,
+    requestIds: { count: records.items, bytes: records.bytes },
     timeMs,
     voters,
     learners,
@@ -37,6 +40,9 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
       timeMs === 0 ? 'unknown: the cluster had no writes' : `${new Date(timeMs).toISOString()} (the cluster's time)`,
     ],
     ['items', `${items}, using ${storeBytes} bytes in memory`],
+    ...(records.items > 0
+      ? [['records', `${formatCountWithNoun(records.items, 'request ID')}, using ${records.bytes} bytes in memory`]]
+      : []),
     ['file', `${byteLength} bytes in ${chunks} chunks`],
     ['voters', voters.join(', ')],
     ...(learners.length > 0 ? [['learners', learners.join(', ')]] : []),

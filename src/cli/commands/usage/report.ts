@@ -1,5 +1,13 @@
-import { bytesText, countText, durationText, formatCountWithNoun, rateText } from '../../../base/format.ts';
+import {
+  bytesText,
+  countText,
+  durationText,
+  formatCountWithNoun,
+  percentText,
+  rateText,
+} from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
+import { describeRequestIds } from '../../admin/request-ids.ts';
 import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
 import type { RequestCounts } from './busiest.ts';
 import type { PrefixUsage, Totals } from './prefix-tree.ts';
@@ -20,21 +28,25 @@ const BAR_COLUMNS = 20;
 /** Below the first level, prefixes with a smaller share of the total are left out of the table. */
 const NESTED_SHARE_MIN = 0.01;
 
-export function describeUsage({ cluster, store, quotas, tree, largest, users, activity }: UsageReport): string {
+export function describeUsage({
+  cluster,
+  store,
+  requestIds,
+  quotas,
+  tree,
+  largest,
+  users,
+  activity,
+}: UsageReport): string {
   const fill = `${bytesText(store.bytes)} of ${bytesText(store.bytesMax)} (${percentText(store.bytes, store.bytesMax)})`;
   const sections = [`Cluster ${cluster} holds ${formatCountWithNoun(store.items, 'item')}, using ${fill}.`];
+  sections.push(...describeRequestIds(requestIds));
   if (quotas.length > 0) sections.push(describeQuotas(quotas));
   if (tree.items > 0) sections.push(describeTree(tree), describeLargest(largest));
   else if (tree.prefix !== '') sections.push(`No key starts with ${JSON.stringify(keyText(tree.prefix))}.`);
   if (users.length > 0) sections.push(describeUsers(users));
   if (activity !== null) sections.push(...describeActivity(activity));
   return `${sections.join('\n\n')}\n`;
-}
-
-/** Rounds down, so that only everything is 100%. */
-function percentText(part: number, whole: number): string {
-  const percent = Math.floor((100 * part) / whole);
-  return percent === 0 && part > 0 ? '<1%' : `${percent}%`;
 }
 
 function describeQuotas(quotas: readonly QuotaUsage[]): string {
@@ -128,10 +140,20 @@ function describeActivity({
 }
 
 /** Builds the result object that `--json` prints. */
-export function usageJson({ cluster, store, quotas, tree, largest, users, activity }: UsageReport): unknown {
+export function usageJson({
+  cluster,
+  store,
+  requestIds,
+  quotas,
+  tree,
+  largest,
+  users,
+  activity,
+}: UsageReport): unknown {
   return {
     cluster,
     store,
+    ...(requestIds?.count && { requestIds }),
     ...(quotas.length > 0 && { quotas }),
     ...prefixJson(tree),
     largest: largest.map(({ key, bytes, expiresAtMs }) => {

@@ -1,6 +1,8 @@
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
+import type { RequestIdsSummary } from '../../../kv/request-records.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { type ListingEntry, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { readRequestIds } from '../../admin/request-ids.ts';
 import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
 import { keepLargest, PrefixTree, type PrefixUsage } from './prefix-tree.ts';
 import { type QuotaUsage, readQuotaUsage } from './quotas.ts';
@@ -27,6 +29,7 @@ export interface LargeItem {
 export interface StoreUsage {
   /** The whole store, regardless of the prefix. */
   readonly store: { readonly items: number; readonly bytes: number; readonly bytesMax: number };
+  readonly requestIds?: RequestIdsSummary | undefined;
   readonly quotas: readonly QuotaUsage[];
   readonly tree: PrefixUsage;
   readonly largest: readonly LargeItem[];
@@ -65,6 +68,7 @@ export function scanStore(
     }
     if (lastLine !== 'EN') throw replyError(lastLine, DENIED_REMEDY);
     // Read the totals again: unlike a listing, `stats` does not wait for the node to catch up.
-    return { store: await readStore(), quotas: await readQuotaUsage(server, prefix), tree: tree.finish(), largest };
+    const totals = { store: await readStore(), requestIds: await readRequestIds(server) };
+    return { ...totals, quotas: await readQuotaUsage(server, prefix), tree: tree.finish(), largest };
   });
 }

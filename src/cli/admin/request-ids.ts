@@ -1,0 +1,20 @@
+import { bytesText, formatCountWithNoun, percentText } from '../../base/format.ts';
+import type { RequestIdsSummary } from '../../kv/request-records.ts';
+import { readStats, type TextConnection } from './text-connection.ts';
+
+/** Returns undefined for a node before version 1.2.0. */
+export async function readRequestIds(server: TextConnection): Promise<RequestIdsSummary | undefined> {
+  const stats = await readStats(server, 'stats raftkv');
+  if (!stats.has('request_ids')) return undefined;
+  const stat = (name: string) => Number(stats.get(name));
+  return { count: stat('request_ids'), bytes: stat('request_ids_bytes'), usage: stat('request_ids_usage_ratio') };
+}
+
+/** Returns a line for `raftkv status` and `raftkv usage`, or none if there are no records. */
+export function describeRequestIds(summary: RequestIdsSummary | undefined): string[] {
+  if (!summary?.count) return [];
+  const size = `${formatCountWithNoun(summary.count, 'record')}, using ${bytesText(summary.bytes)}`;
+  return [
+    `Request IDs: ${size}. The busiest user has filled ${percentText(Math.min(1, summary.usage), 1)} of its space.`,
+  ];
+}
