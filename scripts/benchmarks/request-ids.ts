@@ -9,29 +9,43 @@ import { ID_BYTES } from '../../src/kv/operations/request-id.ts';
 import { Driver } from '../../test/kv/harness.ts';
 import { builtRelease } from '../../test/support/build-commit.ts';
 import { type Cluster, untilHighestLevel } from '../../test/support/cluster.ts';
+import { LAST_RELEASE } from '../../test/support/releases.ts';
 import { percentile } from '../../test/support/stored-data.ts';
 import { MIB, type Size, withCluster } from './benchmark.ts';
 
 const CONNECTIONS = 64;
 const BODY = 'x'.repeat(256);
+const OPTIONS = { httpOrigins: [] };
 const WRITES_PER_BATCH = 64;
 
 export async function requestIds(size: Size): Promise<void> {
-  await withCluster({ httpOrigins: [] }, async (cluster) => {
+  await withCluster(OPTIONS, async (cluster) => {
     await untilHighestLevel(cluster);
-    const plain = (durationMs: number) => writeRate(cluster, false, durationMs);
-    await alternate('with an ID / without', (durationMs) => writeRate(cluster, true, durationMs), plain, size);
-    // Building a release would take most of a quick run.
-    if (size(1, 0) === 0) return;
-    const program = join(await builtRelease('1.0.0'), 'bin/raftkv.js');
-    await withCluster({ httpOrigins: [], program: () => program }, (released) =>
-      alternate('without an ID / 1.0.0', plain, (durationMs) => writeRate(released, false, durationMs), size),
-    );
+    await alternate('with an ID / without', loadOn(cluster, true), loadOn(cluster, false), size);
   });
+  // Building a release would take most of a quick run.
+  if (size(1, 0) === 1) await compareWithRelease(size);
   for (const records of [size(1_150_000, 1_000), size(11_500_000, 10_000)]) measureTable(records);
 }
 
 type Load = (durationMs: number) => Promise<number>;
+
+function loadOn(cluster: Cluster, hasIds: boolean): Load {
+  return (durationMs) => writeRate(cluster, hasIds, durationMs);
+}
+
+/** Both clusters are new, so that they hold as many records. */
+async function compareWithRelease(size: Size): Promise<void> {
+  const { version, level } = LAST_RELEASE;
+  const program = join(await builtRelease(version), 'bin/raftkv.js');
+  await withCluster(OPTIONS, (current) =>
+    withCluster({ ...OPTIONS, program: () => program }, async (released) => {
+      await Promise.all([untilHighestLevel(current), untilHighestLevel(released, level)]);
+      await alternate(`without an ID / ${version}`, loadOn(current, false), loadOn(released, false), size);
+      await alternate(`with an ID / ${version}`, loadOn(current, true), loadOn(released, true), size);
+    }),
+  );
+}
 
 /** The order is A B B A, so that a machine whose speed drifts affects both alike. */
 async function alternate(label: string, a: Load, b: Load, size: Size): Promise<void> {
