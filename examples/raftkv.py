@@ -7,6 +7,9 @@ before its timeout only after it has tried every node, and most have rejected it
 Each write has a request ID, so it takes effect only once, however often it is resent. This needs raftkv 1.1.0 and
 `raftkv upgrade finish`. Until then, writes and locks raise a RaftkvError whose `reason` is UPGRADE_NEEDED.
 
+To retry after OUTCOME_UNKNOWN, repeat the call with `request_id=error.request_id`, and finish within ten minutes of
+the first call. You can also pass a random ID of your own from the start. Never use one ID for two writes.
+
 Create one Store at import, and use it from any thread or forked process, as under `gunicorn --preload` or in a
 multiprocessing.Pool. In a forked child:
 
@@ -33,6 +36,7 @@ import re
 import selectors
 import socket
 import ssl
+import struct
 import threading
 import time
 import uuid
@@ -70,13 +74,14 @@ TLS_REFUSALS = re.compile('CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|WRONG_VERSIO
 FINAL_ERRORS = (404, 409, 412, 507)
 UNKNOWN_PARAMETER = re.compile('the parameter .?requestId.? is unknown')
 UPGRADE_HINT = 'Writes need request IDs. Upgrade all nodes to raftkv 1.1.0 or later, then run `raftkv upgrade finish`.'
+IDS_FULL_HINT = 'The records of request IDs are full (REQUEST_IDS_FULL). See "Request IDs" in docs/guides/sizing.md.'
 UNKNOWN_ROUTE = 'no route matches this path'
 ADDRESS_HINT = "Check that each address has a node's httpPort, and that `tls` matches the cluster's TLS settings."
 
 Item = namedtuple('Item', 'value cas')
 # `failure` is a RaftkvError if another node may do better, and `status` is then None.
 # If `is_uncertain`, a copy of the request whose response is missing may have taken effect, or may still do so.
-Response = namedtuple('Response', 'status cas body failure is_uncertain', defaults=[None] * 4 + [False])
+Response = namedtuple('Response', 'status cas body failure is_uncertain ttl', defaults=[None] * 4 + [False, None])
 Stream = namedtuple('Stream', 'node connection socket response')
 
 # Has no state that a child could inherit, or that the application could seed.
@@ -135,7 +140,12 @@ if hasattr(os, 'register_at_fork'):
 
 
 class RaftkvError(Exception):
-    """`code` is from docs/reference/errors.md. NOT_COMMITTED also has the failed `operation` and its `reason`."""
+    """`code` is from docs/reference/errors.md. NOT_COMMITTED also has the failed `operation` and its `reason`.
+
+    A failed write has its `request_id`, and a failed transaction has all of its `operations`.
+    """
+
+    request_id = operations = None
 
     def __init__(self, code, message, reason=None, operation=None):
         super().__init__(f'{code}: {message}')
@@ -158,7 +168,7 @@ class Store:
         self._nodes = nodes
         self._tls, self._timeout = tls, timeout
         self._pools = {}
-        self._has_reached_node = False
+        self._has_reached_node = self._has_warned_of_data = False
         login = base64.b64encode(f'{user}:{password}'.encode()).decode()
         self._headers = {'Authorization': f'Basic {login}'} if user else {}
 
@@ -168,31 +178,46 @@ class Store:
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
 
     def set(self, key, value, **options):
-        """Takes `ttl` or `keepTtl`."""
-        self.commit([{'op': 'set', 'key': key, 'value': value, **options}])
+        """Takes `request_id`, and `ttl` or `keepTtl`."""
+        commit_options = {'request_id': options.pop('request_id')} if 'request_id' in options else {}
+        self.commit([{'op': 'set', 'key': key, 'value': value, **options}], **commit_options)
 
-    def delete(self, key):
+    def delete(self, key, *, request_id=None):
         """Deletes the item, if any."""
-        _expect(self._send('DELETE', _with_request_id(_path(key))), 204, 404)
+        self._write('DELETE', _path(key), (204, 404), request_id)
 
-    def sum(self, key, by=1, **options):
+    def sum(self, key, by=1, *, request_id=None, **options):
         """Adds to a counter, which starts and stops at 0, and returns the new number. Takes `ttl` for a new counter."""
-        [total] = self._commit([{'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}])
+        operation = {'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}
+        [total] = self._commit([operation], request_id)
         return int(total)
 
-    def commit(self, operations):
+    def commit(self, operations, *, request_id=None):
         """Applies the operations atomically, and only once, however often they have to be resent."""
         if operations := list(operations):
-            self._commit(operations)
+            self._commit(operations, request_id)
 
-    def _commit(self, operations):
-        response = self._post(_with_request_id('/transactions'), operations)
-        if response.status != 200:
-            raise _error(response, operations)
+    def _commit(self, operations, request_id):
+        response = self._write('POST', '/transactions', (200,), request_id, operations)
         return json.loads(response.body)['results']
 
+    def _write(self, method, path, statuses, given_id, operations=None):
+        request_id = str(uuid.uuid4() if given_id is None else given_id)
+        response = self._send(method, _with_request_id(path, request_id), operations and _body(operations))
+        if response.status in statuses:
+            return response
+        if given_id is not None and response.failure and response.failure.code == 'NOT_DONE':
+            # An earlier call with this ID may have taken effect.
+            response = response._replace(is_uncertain=True)
+        error = _error(response, operations)
+        error.request_id, error.operations = request_id, operations
+        raise error
+
     def transact(self, keys, change):
-        """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes."""
+        """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes.
+
+        After OUTCOME_UNKNOWN, retry with commit(error.operations, request_id=error.request_id).
+        """
         deadline = time.monotonic() + self._timeout
         while True:
             items = [self.get(key) for key in keys]
@@ -225,6 +250,7 @@ class Store:
         random_id = str(uuid.uuid4())
         value = (f'10cc10cc{random_id[8:14]}8{random_id[15:]}' + (f' {label}' if label else '')).encode()
         started_at = responded_at = time.monotonic()
+        has_checked_holder = False
         while True:
             # Any copy of the request may take the lock, so the TTL counts from the first.
             sent_at = time.monotonic()
@@ -232,7 +258,8 @@ class Store:
             seconds = max(0, min(LOCK_REQUEST_SECONDS * _random.uniform(0.75, 1), deadline - sent_at))
             wait = seconds if len(value) <= QUEUED_VALUE_BYTES_MAX else 0
             query = f'ttl={ttl}&waitMs={math.ceil(wait * 1000)}&waitedMs={int((sent_at - started_at) * 1000)}'
-            response = self._send('PUT', f'{_with_request_id(_path(key))}&{query}', value, {'If-None-Match': '*'}, wait)
+            path = _with_request_id(_path(key), str(uuid.uuid4()))
+            response = self._send('PUT', f'{path}&{query}', value, {'If-None-Match': '*'}, wait)
             if response.failure and response.failure.code == 'NOT_DONE' and not _needs_upgrade(response.failure):
                 # Unlike another write, this one can safely start over with a new ID, so its outcome does not matter.
                 if time.monotonic() >= responded_at + self._timeout:
@@ -242,10 +269,24 @@ class Store:
             if _expect(response, 204, 412).status == 204:
                 if (lock := Lock(self, key, response.cas, ttl, sent_at))._confirm():
                     return lock
-            elif responded_at >= deadline:
+                continue
+            if seconds and not has_checked_holder:
+                has_checked_holder = True
+                self._warn_if_data(key)
+            if responded_at >= deadline:
                 raise TimeoutError(f'timed out waiting for the lock {key!r}')
-            elif responded_at < sent_at + seconds:
+            if responded_at < sent_at + seconds:
                 time.sleep(min(LOCK_POLL_SECONDS, sent_at + seconds - responded_at))
+
+    def _warn_if_data(self, key):
+        """Warns once per Store rather than per key, because the mistake is usually made for many keys."""
+        if self._has_warned_of_data or self._attempt(self._pool().node, 'HEAD', _path(key), None, {}, 0).ttl != '-1':
+            return
+        self._has_warned_of_data = True
+        logging.getLogger('raftkv').warning(
+            'waiting for the lock %r, whose item never expires and is probably data. '
+            'Give the lock its own key, such as %r.', key, f'lock:{key}'
+        )
 
     def follow(self, prefix):
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages.
@@ -274,8 +315,7 @@ class Store:
         self._fail_over(stream.node)
 
     def _post(self, path, operations):
-        # Escapes would make non-ASCII text up to three times as large.
-        return self._send('POST', path, json.dumps({'operations': operations}, ensure_ascii=False).encode())
+        return self._send('POST', path, _body(operations))
 
     def _send(self, method, path, body=None, headers=None, wait=0):
         """Tries one node after another, so the request must be safe to resend."""
@@ -308,6 +348,8 @@ class Store:
         is_wrong_port = not self._has_reached_node and all(failure.reason == 'NOT_HTTP' for failure in failures)
         reported = [failure.reason for failure in failures if failure.reason not in (None, 'NOT_HTTP')]
         reason = 'NOT_HTTP' if is_wrong_port else next(iter(reported), None)
+        if 'REQUEST_IDS_FULL' in reported:
+            reason, hint = 'REQUEST_IDS_FULL', IDS_FULL_HINT
         return RaftkvError('NOT_DONE', f'no node completed the request ({causes}). {hint}', reason)
 
     def _attempt(self, node, method, path, body, headers, wait):
@@ -339,7 +381,8 @@ class Store:
             self._has_reached_node = True
             return Response(status, body=Stream(node, connection, sock, response))
         # A compressing proxy adds the W/.
-        result = Response(status, response.getheader('ETag', '').removeprefix('W/').strip('"'), response.read())
+        cas = response.getheader('ETag', '').removeprefix('W/').strip('"')
+        result = Response(status, cas, response.read(), ttl=response.getheader('Raftkv-TTL'))
         if not response.will_close:
             self._pool().idle[node].append(connection)
         is_from_node = _is_from_item_api(method, result)
@@ -371,7 +414,12 @@ class Store:
 
     def _reuse_or_connect(self, node, method):
         with suppress(IndexError):
-            return self._pool().idle[node].pop()
+            while True:
+                connection = self._pool().idle[node].pop()
+                if not _is_readable(connection.sock, 0):
+                    return connection
+                # The other end has closed it. Finding that out by sending a write would leave its outcome unknown.
+                connection.close()
         if self._tls:
             connection = http.client.HTTPSConnection(node, timeout=NODE_TIMEOUT_SECONDS, context=self._tls)
         else:
@@ -407,12 +455,12 @@ class Lock:
             return False
         return time.monotonic() < self._renewed_at + self._ttl * SAFE_TTL_FRACTION
 
-    def commit(self, operations):
+    def commit(self, operations, **options):
         """Like Store.commit, but raises LOCK_LOST and changes nothing unless the lock is still held."""
         if self._is_inherited():
             raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} belongs to the process that took it before a fork')
         try:
-            self._store.commit([self._fence, *operations])
+            self._store.commit([self._fence, *operations], **options)
         except RaftkvError as error:
             if error.operation is not self._fence:
                 raise
@@ -468,18 +516,27 @@ def _probe(connection):
         raise
 
 
-def _wait_until_readable(sock, seconds):
+def _is_readable(sock, seconds):
     with selectors.DefaultSelector() as selector:
         selector.register(sock, selectors.EVENT_READ)
-        if not selector.select(seconds):
-            raise socket.timeout('timed out')
+        return bool(selector.select(seconds))
+
+
+def _wait_until_readable(sock, seconds):
+    if not _is_readable(sock, seconds):
+        raise socket.timeout('timed out')
 
 
 def _disconnect(connection):
-    """Closing alone would leave the connection open if a forked child has inherited it."""
-    if connection.sock:
+    """Discards unsent bytes, which TCP could otherwise deliver after the cluster has forgotten the request's ID."""
+    if sock := connection.sock:
         with suppress(OSError):
-            connection.sock.shutdown(socket.SHUT_RDWR)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 0))
+        # Closing has no effect on a connection that a forked child has inherited.
+        with suppress(OSError):
+            sock.shutdown(socket.SHUT_RDWR)
+            if hasattr(socket, 'TCP_USER_TIMEOUT'):
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1)
     connection.close()
 
 
@@ -519,8 +576,13 @@ def _path(key):
     return f'/items/{quote(key, safe="")}'
 
 
-def _with_request_id(path):
-    return f'{path}?requestId={uuid.uuid4()}'
+def _with_request_id(path, request_id):
+    return f'{path}?requestId={quote(request_id, safe="")}'
+
+
+def _body(operations):
+    # A retry must have the same bytes. Escapes would make non-ASCII text up to three times as large.
+    return json.dumps({'operations': operations}, sort_keys=True, ensure_ascii=False).encode()
 
 
 def _check(key, cas):

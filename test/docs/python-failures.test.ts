@@ -113,6 +113,81 @@ print(store.sum('n'), store.get('n').value)`);
     expect(lines).toEqual(['5 3', '4 14']);
   });
 
+  it.each([
+    ['sum', 'POST', `store.sum(key, **options)`],
+    ['set', 'POST', `store.set(key, '1', ttl=600, **options)`],
+    ['delete', 'DELETE', `store.delete(key, **options)`],
+    ["a lock's commit", 'POST', `held.commit(operations, **options)`],
+    [
+      'transact',
+      'POST',
+      `store.commit(failure.operations, **options) if options else store.transact([key], lambda _: operations)`,
+    ],
+  ])('lets the caller retry %s after an unknown outcome', async (_, method, call) => {
+    const lines = await python(`
+import pickle
+store, key = Store([node], timeout=0), str(uuid.uuid4())
+operations, write = [{'op': 'sumup', 'key': key}], lambda **options: ${call}
+with store.lock('lock:retry', ttl=600) as held:
+    lose_next_response('${method}', lambda: store.set(key, '7'))
+    try: write()
+    except RaftkvError as error: failure = pickle.loads(pickle.dumps(error))
+    write(request_id=failure.request_id)
+print(failure.code, store.get(key).value)`);
+    expect(lines).toEqual(['OUTCOME_UNKNOWN 7']);
+  });
+
+  it("takes the caller's own ID, and never reports that its write was not done", async () => {
+    const lines = await python(`
+for own in uuid.uuid4(), 'a b/#1', 0:
+    store.commit([{'op': 'sumup', 'key': 'own'}], request_id=own)
+    store.commit([{'key': 'own', 'op': 'sumup'}], request_id=own)
+report(lambda: store.sum('own', request_id=''))
+report(lambda: Store([down], timeout=0).sum('own', request_id=own))
+print(store.get('own').value)`);
+    expect(lines.map((line) => line.split(':')[0])).toEqual(['REQUEST_INVALID', 'OUTCOME_UNKNOWN', '3']);
+  });
+
+  it('sends no write on a connection that was closed while idle', async () => {
+    const lines = await python(`
+store.get('a')
+[idle] = store._pool().idle[node]
+idle.sock.sendall(b'OPTIONS /items HTTP/1.1\\r\\nHost: localhost\\r\\nConnection: close\\r\\n\\r\\n')
+while idle.sock.recv(4096): pass
+report(lambda: store.set('a', '1', ttl=0))`);
+    expect(lines).toEqual([expect.stringMatching(/^REQUEST_INVALID/)]);
+  });
+
+  it.runIf(process.platform === 'linux').each([
+    ['its own', ''],
+    ['a shared', 'inherited = connection.sock.dup()'],
+  ])('discards the unsent bytes of a copy that it gives up on %s socket', async (_, share) => {
+    const lines = await python(`
+frozen = socket.create_server(('127.0.0.1', 0))
+frozen.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+address = '%s:%d' % frozen.getsockname()
+store, connection = Store([address], timeout=0), http.client.HTTPConnection(address, timeout=0.2)
+connection.connect()
+${share}
+store._pool().idle[address].append(connection)
+ports = ':%04X 0100007F:%04X' % (connection.sock.getsockname()[1], frozen.getsockname()[1])
+with suppress(RaftkvError): store.set('a', 'x' * 100_000)
+is_sending, deadline = lambda: ports in open('/proc/net/tcp').read(), time.monotonic() + 20
+while is_sending() and time.monotonic() < deadline: time.sleep(0.05)
+print(is_sending())`);
+    expect(lines).toEqual(['False']);
+  });
+
+  it('warns once if it waits for a lock whose key holds data', async () => {
+    const lines = await python(`
+logging.getLogger('raftkv').addFilter(lambda record: print(record.getMessage()))
+store.set('account', '1')
+with store.lock('lock:account', ttl=600):
+    for key in 'lock:account', 'account', 'account':
+        with suppress(TimeoutError), store.lock(key, ttl=600, wait=0.2): pass`);
+    expect(lines).toEqual([expect.stringMatching(/'account', whose item never expires.*'lock:account'/)]);
+  });
+
   it('deletes an item only once although the response is lost', async () => {
     const lines = await python(`
 store.delete('missing')
@@ -215,7 +290,9 @@ describe.skipIf(!hasPython)('the Python client without space for request IDs', (
 store = Store([${address}], timeout=0)
 try:
     while True: store.commit([{'op': 'delete', 'key': str(i)} for i in range(1000)])
-except RaftkvError as error: print(error.code, error.reason)`);
+except RaftkvError as error:
+    assert 'records of request IDs are full' in str(error), error
+    print(error.code, error.reason)`);
 
   it('reports the reason', async () => {
     expect(await fillThrough('node')).toEqual(['NOT_DONE REQUEST_IDS_FULL']);
