@@ -93,11 +93,13 @@ const WRITES_WITHOUT_ID = [
   'PUT /items/a?requestIds=1',
   'PUT /items/a?requestid=1',
   'PUT /items/a?requestId',
+  'PUT /items/a?waitMs=1000',
   'PUT /items/a?requestId=&ttl=60',
 ];
 
 const WRITES_WITH_ID: readonly (readonly [string, Failure])[] = [
   ['PUT /items/a%2F..%2Fb?ttl=60&requestId=1', 'a broken connection'],
+  ['PUT /items/a?waitMs=5000&requestId=1', 'a 504'],
   ['DELETE /items/a?requestId=0', 'a broken connection'],
   ...(Object.keys(FAILURES) as Failure[]).map((failure) => ['POST /transactions?requestId=1', failure] as const),
 ];
