@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
@@ -39,9 +40,9 @@ const adapt = (code: string, ports: readonly number[]): string =>
 function run(script: string, ports: readonly number[], ...words: string[]) {
   const code = `sleep() { :; }\nuuidgen() { echo ${randomUUID()}; }\n${adapt(script, ports)}`;
   const env = { ...process.env, no_proxy: '*' };
-  return new Promise<{ status: number; stdout: string }>((resolve) => {
-    execFile('sh', ['-c', code, 'script', ...words], { env }, (error, stdout) =>
-      resolve({ status: Number(error?.code ?? 0), stdout }),
+  return new Promise<{ status: number; stdout: string; stderr: string }>((resolve) => {
+    execFile('sh', ['-c', code, 'script', ...words], { env }, (error, stdout, stderr) =>
+      resolve({ status: Number(error?.code ?? 0), stdout, stderr }),
     );
   });
 }
@@ -70,11 +71,26 @@ async function startLossyProxy(): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
+/** Never responds, and records each request once the client has closed its connection. */
+async function startSilentNode() {
+  const requests: string[] = [];
+  const server = createServer(async (client) => requests.push(await readText(client))).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  return { port: (server.address() as AddressInfo).port, requests };
+}
+
 describe.skipIf(!hasCurl)('the retry loop in curl', () => {
   it('counts once through lost responses and a node that is down', async () => {
     const before = await visits();
     const { status, stdout } = await run(curlLoop, [await startLossyProxy(), closedPort(), ...httpPorts.slice(2)]);
     expect([status, JSON.parse(stdout).results, await visits()]).toEqual([0, [`${before + 1}`], before + 1]);
+  });
+
+  it('resends standard input whole with --data-binary', async () => {
+    const { port, requests } = await startSilentNode();
+    await run(`printf hello | curl -m 1 --retry 1 -X PUT --data-binary @- http://127.0.0.1:${port}/items/a`, []);
+    await expect.poll(() => requests).toEqual(Array(2).fill(expect.stringMatching(/hello$/)));
   });
 
   it('fails if no node responds', async () => {
@@ -94,6 +110,13 @@ describe.skipIf(!hasPython)('the retry loop in Python', () => {
     expect([stdout, await visits()]).toEqual([`['${before + 1}']\n`, before + 1]);
   });
 
+  it('closes the connection of a copy before it sends the next', async () => {
+    const { port, requests } = await startSilentNode();
+    const prelude = `import os, time\nos.environ['no_proxy'], time.sleep = '*', input`;
+    void runPython(`${prelude}\n${adapt(pythonLoop.replace('timeout=3', 'timeout=0.2'), [port])}`, cluster.folder);
+    await expect.poll(() => requests).toHaveLength(1);
+  });
+
   it('raises a final error', async () => {
     const failing = python(httpPorts, `commit([{'op': 'incr', 'key': 'missing'}])`);
     await expect(failing).rejects.toThrow(/HTTP Error 409: Conflict\n$/);
@@ -110,6 +133,17 @@ describe.skipIf(!hasCurl)('the script that claims a job', () => {
   it('has one winner among concurrent workers', async () => {
     const statuses = await Promise.all(['a', 'b', 'c', 'd'].map((owner) => claim('raced', owner)));
     expect(statuses.sort()).toEqual([0, 1, 1, 1]);
+  });
+
+  it('has one winner among workers that share an ID', async () => {
+    const worker = () => run('sh -c "$1" claim.sh shared job-shared; exit $?', [], adapt(claimScript, httpPorts));
+    expect(await worker()).toMatchObject({ status: 0 });
+    expect(await worker()).toMatchObject({ status: 2, stderr: expect.stringContaining('REQUEST_ID_REUSED') });
+  });
+
+  it('shows why an empty ID is rejected', async () => {
+    const result = await run(claimScript, httpPorts, 'empty', '');
+    expect(result).toMatchObject({ status: 2, stderr: expect.stringMatching(/requestId.* 400/s) });
   });
 
   it('wins after its response was lost', async () => {
