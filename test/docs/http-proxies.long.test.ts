@@ -14,7 +14,7 @@ import { requireCommit } from '../support/releases.ts';
 
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 45_000);
 /** 1.1.0, whose examples/raftkv.py applications have copied. */
-const RELEASE = '2c8e9bb8';
+const RELEASE = '1.1.0';
 /** Less than three attempts that each wait for a node's `requestTimeoutMs`. */
 const OUTAGE_MS_MAX = 29_000;
 
