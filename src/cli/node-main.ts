@@ -1,13 +1,8 @@
 /** Entry point of `raftkv node`. Loads `node-program.ts`, which the build bundles into `node.cjs`. */
 import { createRequire } from 'node:module';
+import { runProcess } from './terminal/standard-streams.ts';
 
-const program = createRequire(import.meta.url)('./node.cjs') as typeof import('./node-program.ts');
-program.runNodeProgram(process.argv.slice(2)).then(
-  (exitCode) => {
-    if (exitCode !== null) process.exit(exitCode);
-  },
-  (error) => {
-    console.error(error);
-    process.exit(1);
-  },
-);
+runProcess((args) => {
+  const program = createRequire(import.meta.url)('./node.cjs') as typeof import('./node-program.ts');
+  return program.runNodeProgram(args);
+});

@@ -4,11 +4,9 @@ import { withNodeCommand } from './definitions/node.ts';
 import { newProgram, runCommandLine } from './run.ts';
 import { setProcessInvocation } from './terminal/invocation.ts';
 import { watchLauncher } from './terminal/signals.ts';
-import { shareStandardStreams } from './terminal/standard-streams.ts';
 
 /** Runs `raftkv node` without loading the other commands, which would slow down every node's startup. */
 export function runNodeProgram(args: readonly string[]): Promise<number | null> {
-  shareStandardStreams();
   watchLauncher();
   const program = withNodeCommand(newProgram(), (options) => nodeCommand(options, runNode));
   return runCommandLine(program, args, setProcessInvocation);

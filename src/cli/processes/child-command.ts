@@ -53,6 +53,7 @@ export class ChildCommand {
   readonly #spec: CommandSpec;
   readonly #method: StopMethod;
   readonly #hasOwnStopSignal: boolean;
+  readonly #expectsHangups: boolean;
   readonly #watchdog: Watchdog;
   readonly #schedule: StopSchedule = { terminateAtMs: NEVER, killAtMs: NEVER };
   readonly #stopRequested = createDeferred();
@@ -65,10 +66,11 @@ export class ChildCommand {
   #deadlineMs: number | undefined;
   #trackingTimer: NodeJS.Timeout | undefined;
 
-  constructor(spec: CommandSpec, { stopSignal, stopOrder }: SignalOptions, watchdog: Watchdog) {
+  constructor(spec: CommandSpec, { stopSignal, stopOrder, forwardSignal = [] }: SignalOptions, watchdog: Watchdog) {
     this.#spec = spec;
     this.#method = { signal: stopSignal ?? 'SIGTERM', order: stopOrder ?? 'all' };
     this.#hasOwnStopSignal = stopSignal !== undefined;
+    this.#expectsHangups = [stopSignal, ...forwardSignal].includes('SIGHUP');
     this.#watchdog = watchdog;
     const notBefore = findProcess(process.pid)?.startedAt ?? 0;
     this.#initialIdentity = { id: randomUUID(), mark: this.#marks.target, notBefore, known: [] };
@@ -147,7 +149,7 @@ export class ChildCommand {
 
   async #spawnAndWait(): Promise<number> {
     try {
-      const child = spawnCommand(this.#spec, this.#initialIdentity.id, this.#marks);
+      const child = spawnCommand(this.#spec, this.#initialIdentity.id, this.#marks, this.#expectsHangups);
       const { pid } = child;
       if (pid !== undefined) {
         const known = [[pid, findProcess(pid)?.startedAt ?? null] as const];
@@ -165,8 +167,14 @@ export class ChildCommand {
   }
 }
 
-function spawnCommand({ argv, environment, input }: CommandSpec, treeId: string, marks: ProcessMarks): ChildProcess {
-  const terminal = launchTerminal();
+function spawnCommand(
+  { argv, environment, input }: CommandSpec,
+  treeId: string,
+  marks: ProcessMarks,
+  expectsHangups: boolean,
+): ChildProcess {
+  // A shell cannot trap a signal that was ignored at its start. A session of its own protects it from a logout too.
+  const terminal = expectsHangups && launchTerminal() === 'detached' ? 'none' : launchTerminal();
   // Node.js resets ignored signals for its children, so the command would not survive a logout as this process does.
   const [program = '', ...args] = terminal === 'detached' ? ['nohup', ...argv] : argv;
   const treeIds = `${process.env[TREE_VARIABLE] ?? ''} ${treeId}`.trim();

@@ -4,6 +4,7 @@ import { explainFileError } from '../../base/file-errors.ts';
 import { printable, printableLines } from '../../base/printable.ts';
 import { CommandError, detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from './exit-codes.ts';
 import { processInvocation } from './invocation.ts';
+import { exitAfterOutput } from './standard-streams.ts';
 import { withRunnableCommands } from './suggested-commands.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
@@ -77,7 +78,7 @@ function handleOutputError(error: NodeJS.ErrnoException): void {
     return;
   }
   printError(describeError(explainFileError(error, 'the output') ?? error));
-  process.exit(processInvocation().hasDetailedExitCodes ? EXIT_OUTCOME_UNKNOWN : EXIT_FAILURE);
+  exitAfterOutput(processInvocation().hasDetailedExitCodes ? EXIT_OUTCOME_UNKNOWN : EXIT_FAILURE);
 }
 
 /** Longer error lines are truncated, since messages may echo arbitrarily long input. Any valid path still fits. */

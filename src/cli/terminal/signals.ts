@@ -153,12 +153,10 @@ function updateListeners(): void {
 function onSignal(signal: NodeJS.Signals): void {
   const action = (graceful?.actions ?? COMMAND)[signal];
   const isHangup = signal === 'SIGHUP' && !isSpawned() && isTerminalClosed();
+  // The same signal has killed npm or npx, even under `nohup`.
+  if (isHangup) clearInterval(npmWatch);
   if (isHangup && terminal !== 'detached') requestStop('terminal closed', signal);
-  else if (isHangup) {
-    // The same signal has killed npm or npx, even under `nohup`.
-    clearInterval(npmWatch);
-    graceful?.reload?.();
-  } else if (action === 'stop') requestStop(signal, signal);
+  else if (action === 'stop' && !isHangup) requestStop(signal, signal);
   else if (action === 'reload') graceful?.reload?.();
   else if (action === 'forward') graceful?.forward?.(signal);
 }

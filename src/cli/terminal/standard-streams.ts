@@ -23,10 +23,43 @@ const RETRY_DELAY_MS = 1;
 
 type StreamName = (typeof STREAMS)[number][0];
 
-const blockingStreams = new Set<StreamName>(['stdout', 'stderr']);
+/** How long a failed server waits for the reader of its log, which must not keep it from being restarted. */
+const SERVER_FLUSH_MS_MAX = 5_000;
 
-/** Call at startup, before anything uses the streams. */
-export function shareStandardStreams(): void {
+/** A property of `process`. It is in the global registry, because `raftkv node` has this module in two bundles. */
+const neverBlocksMark = (name: StreamName): symbol => Symbol.for(`raftkv.neverBlocks.${name}`);
+
+/**
+ * Runs the program of this process, and exits with the code that it returns, if any. `run` must also load the program,
+ * because an import can use the streams: that of `node:util` creates `process.stderr` in Node.js 24.
+ */
+export function runProcess(run: (args: readonly string[]) => Promise<number | null>): void {
+  shareStandardStreams();
+  run(process.argv.slice(2)).then(
+    (exitCode) => exitCode === null || exitAfterOutput(exitCode),
+    (error: unknown) => {
+      console.error(error);
+      exitAfterOutput(1);
+    },
+  );
+}
+
+/**
+ * `process.exit` alone would drop the output that waits for a full pipe, and the last error with it. Timers and sockets
+ * stay active meanwhile, so this is not for a node whose state is unsafe.
+ */
+export function exitAfterOutput(exitCode: number): void {
+  const pending = [process.stdout, process.stderr].filter(
+    ({ writable, writableLength }) => writable && writableLength > 0,
+  );
+  const exit = () => process.exit(exitCode);
+  if (pending.length === 0) exit();
+  if (neverBlocksMark('stderr') in process) setTimeout(exit, SERVER_FLUSH_MS_MAX);
+  const flushed = pending.map((stream) => new Promise((resolve) => stream.on('error', resolve).write('', resolve)));
+  void Promise.all(flushed).then(exit);
+}
+
+function shareStandardStreams(): void {
   if (!thisPlatform.canSendSignals) return;
   // At exit, Node.js resets each open terminal to its modes at startup, which breaks a pager that has changed them.
   const closeTerminals = () => {
@@ -35,30 +68,37 @@ export function shareStandardStreams(): void {
   const keepTerminals = () => process.off('exit', closeTerminals);
   // The report of a crash comes after the event.
   process.on('exit', closeTerminals).on('uncaughtExceptionMonitor', keepTerminals);
-  for (const [name, fd] of STREAMS)
-    replaceStream(name, (createUsual) => {
-      if (isPipe(fd) || fstatSync(fd).isSocket())
-        return reopenPipe(fd) ?? (blockingStreams.has(name) ? createBlockingOutput(fd) : createUsual());
-      // A command that reads the terminal has changed its modes itself.
-      if (name === 'stdin' && isatty(fd)) keepTerminals();
-      return createUsual();
-    });
+  for (const [name, fd] of STREAMS) replaceStream(name, fd, keepTerminals);
 }
 
 /**
  * For a server, which a stalled reader of its log must not stop, and for bulk output, which must stay interruptible.
- * A stream that cannot be opened again is then made non-blocking. Call before its first use.
+ * A stream that cannot be opened again is then made non-blocking.
  */
 export function neverBlockOn(...names: StreamName[]): void {
-  for (const name of names) blockingStreams.delete(name);
+  for (const name of names) Object.assign(process, { [neverBlocksMark(name)]: true });
 }
 
 /** Like Node.js, creates the stream at its first use. */
-function replaceStream(name: StreamName, create: (createUsual: () => unknown) => unknown): void {
-  const createUsual = Object.getOwnPropertyDescriptor(process, name)?.get?.bind(process);
-  if (createUsual === undefined) return;
-  let stream: unknown;
-  Object.defineProperty(process, name, { get: () => (stream ??= create(createUsual)) });
+function replaceStream(name: StreamName, fd: number, keepTerminals: () => void): void {
+  const getUsual = Object.getOwnPropertyDescriptor(process, name)?.get?.bind(process);
+  if (getUsual === undefined) return;
+  const choose = (): (() => unknown) => {
+    // A command that reads the terminal has changed its modes itself.
+    if (name === 'stdin' && isatty(fd)) keepTerminals();
+    if (!isPipe(fd) && !fstatSync(fd).isSocket()) return getUsual;
+    const own = reopenPipe(fd);
+    if (own !== null) return () => own;
+    if (name === 'stdin') return getUsual;
+    const blocking = createBlockingOutput(fd);
+    return () => (neverBlocksMark(name) in process ? getUsual() : blocking);
+  };
+  let getChosen: (() => unknown) | undefined;
+  const get = () => {
+    getChosen ??= choose();
+    return getChosen();
+  };
+  Object.defineProperty(process, name, { get });
 }
 
 /** Returns null for a socket, for another user's pipe, and without /proc. */

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { ApplicationMachine } from '../../support/application-machine.ts';
 import { type Cluster, startCluster } from '../../support/cluster.ts';
 import { HAS_TERMINAL, startInTerminal } from '../../support/terminal.ts';
@@ -85,3 +85,46 @@ it('writes all of a large value to a slow reader', async () => {
   const script = `head -c 1000000 /dev/zero | raftkv cli set large - >/dev/null; raftkv cli get large | { sleep 1; wc -c; }`;
   expect(await machine.run(script)).toEqual([0, '1000000\n']);
 });
+
+describe('the last error reaches a reader that is behind', () => {
+  it('after a lock is lost', async () => {
+    const holder = `sh -c 'echo $$ >pid; exec seq 100000'`;
+    const [, output] = await machine.run(`raftkv lock --ttl 3 lock:lost -- ${holder} 2>&1 | {
+      until [ -s pid ]; do sleep 0.05; done
+      raftkv cli delete lock:lost
+      while kill -0 $(cat pid) 2>/dev/null; do sleep 0.05; done
+      sleep 1; tail -n 3
+    }`);
+    expect(output).toContain('LOCK_LOST');
+  });
+
+  it.each([
+    ['cli --json --config missing get a 2>/dev/null', '"code":"CONFIG_NOT_FOUND"'],
+    ['node --id 1 --config missing 2>&1', 'CONFIG_NOT_FOUND'],
+  ])('from raftkv %s', async (command, error) => {
+    const [, output] = await machine.run(`{ head -c 65536 /dev/zero; raftkv ${command}; } | { sleep 2; tail -c 500; }`);
+    expect(output).toContain(error);
+  });
+});
+
+it.runIf(HAS_TERMINAL)(
+  'forwards SIGHUP to a script whose streams are redirected, also after the terminal has closed',
+  async () => {
+    machine.write(
+      'service',
+      `#!/bin/sh\ntrap 'echo reloaded' HUP\necho $PPID >pid\nwhile [ -e pid ]; do sleep 0.05; done`,
+    );
+    const script =
+      'set -m; raftkv lock --forward-signal HUP lock:hup -- ./service >log 2>&1 </dev/null & until [ -e logout ]; do sleep 0.05; done';
+    const program = machine.start(script, startInTerminal);
+    await expect.poll(() => machine.read('pid')).toContain('\n');
+    const pid = Number(machine.read('pid'));
+    onTestFinished(() => void process.kill(pid, 'SIGKILL'));
+    process.kill(pid, 'SIGHUP');
+    await expect.poll(() => machine.read('log')).toBe('reloaded\n');
+    machine.write('logout', '');
+    await program.exited();
+    process.kill(pid, 'SIGHUP');
+    await expect.poll(() => machine.read('log')).toBe('reloaded\nreloaded\n');
+  },
+);

@@ -15,7 +15,7 @@ import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
-import { neverBlockOn } from '../../terminal/standard-streams.ts';
+import { exitAfterOutput, neverBlockOn } from '../../terminal/standard-streams.ts';
 import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
 import { describeCluster, pageAddress, type SpawnedCluster, unlistedVotersText } from './spawned-cluster.ts';
 import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
@@ -86,7 +86,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     },
     onAllFailedToStart() {
       logger.error({}, 'no node can start; exiting');
-      process.exit(EXIT_FAILURE);
+      exitAfterOutput(EXIT_FAILURE);
     },
   });
 
