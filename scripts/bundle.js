@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
 import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
 import { buildLessons, buildPage } from './page.js';
@@ -13,18 +13,23 @@ const [, , OUT] = process.argv;
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
 const { version, peerDependencies, exports } = manifest;
 
+/** Returns the files of these entry points, and all chunks that they can load. */
+function filesOf(names) {
+  const files = new Set(names.map((name) => `${OUT}/${name}.js`));
+  for (const file of files)
+    for (const { path, external } of metafile.outputs[file].imports) if (!external) files.add(path);
+  return files;
+}
+
 /**
- * Writes a `.cjs` file next to each of `entries` and each chunk that they load, for loaders that cannot `require` an ES
+ * Writes a `.cjs` file next to each of `files`, for the command, and for loaders that cannot `require` an ES
  * module, such as Jest. Node.js and bundlers get the ES modules for `require` too (the conditions `module-sync` and
  * `module` in package.json), so that an application has one copy of each class.
  *
  * esbuild splits only ES modules into chunks. Converting those one by one keeps the entries sharing their classes, and
  * the server unloaded until it is needed.
  */
-async function convertToCommonJs(entries) {
-  const files = new Set(entries);
-  for (const file of files)
-    for (const { path, external } of metafile.outputs[file].imports) if (!external) files.add(path);
+async function convertToCommonJs(files) {
   const keepImports = ({ kind, path }) =>
     kind === 'entry-point' ? undefined : { path: path.replace(/^(\..*)\.js$/, '$1.cjs'), external: true };
   await build({
@@ -80,7 +85,11 @@ const { metafile } = await build({
     ...Object.fromEntries(adapters.map((name) => [name, `build/${name}.js`])),
   },
 });
-await convertToCommonJs(['library', ...adapters].map((name) => `${OUT}/${name}.js`));
+await convertToCommonJs(filesOf(['main', 'library', ...adapters]));
+// The command runs only as CommonJS, which loads faster.
+const libraryFiles = filesOf(['library', ...adapters]);
+for (const file of filesOf(['main']))
+  if (!libraryFiles.has(file)) for (const each of [file, `${file}.map`]) rmSync(each);
 const commonJs = {
   ...options,
   splitting: false,
@@ -121,4 +130,4 @@ writeFileSync(`${OUT}/licenses.txt`, licensesOf(packages));
 writeFileSync(`${OUT}/sbom.cdx.json`, `${JSON.stringify(sbomOf(manifest, packages), null, 2)}\n`);
 
 // The man page is generated from the CLI itself.
-writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.js`, 'man']));
+writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.cjs`, 'man']));

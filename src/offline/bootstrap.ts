@@ -19,7 +19,7 @@ import { encodeHardState } from '../replica/log/hard-state.ts';
 import { newClusterId, newDirectoryId } from '../replica/membership/new-ids.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
-import { snapshotName } from '../storage/snapshots/files.ts';
+import { snapshotName } from '../storage/snapshots/names.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
 import { openWal } from '../storage/wal/wal.ts';
 import { chooseInitialCasCounter } from './cas-counter.ts';

@@ -11,7 +11,7 @@ import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { META_FILE_NAME, type MetaContent, readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { closeSegment, segmentName, segmentNumbers, wrongClusterError } from '../storage/segments/files.ts';
 import { readSegmentHeader, SECTOR_BYTES } from '../storage/segments/format.ts';
-import { isSnapshotName } from '../storage/snapshots/files.ts';
+import { isSnapshotName } from '../storage/snapshots/names.ts';
 import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead } from '../storage/snapshots/reader.ts';
 import { readEntries } from '../storage/wal/entries.ts';
 import { type RecoverLogOptions, recoverLog } from '../storage/wal/recover-log.ts';

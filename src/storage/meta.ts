@@ -7,7 +7,7 @@ import { checkFormatVersion, type FormatVersions } from '../base/versions.ts';
 import { type ClusterId, type Configuration, type LifecycleStatus, NO_CLUSTER } from '../raft/state/types.ts';
 import { type Disk, isDiskFull, moveFiles, readFile, replaceFile } from './disk/disk.ts';
 import { segmentNumbers, WRONG_CLUSTER_REMEDY } from './segments/files.ts';
-import { isSnapshotName } from './snapshots/files.ts';
+import { isSnapshotName } from './snapshots/names.ts';
 
 /**
  * The `meta` file holds a data directory's identity (node id, cluster name and cluster id) and its lifecycle status. It

@@ -15,9 +15,6 @@ import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure } from './node-fa
  * must identify the node that was addressed.
  */
 
-/** Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why. */
-const { request } = process.getBuiltinModule('node:http');
-
 /** Idle time before TCP keepalive probes start. A machine that disappears never closes its connections. */
 const KEEPALIVE_DELAY_MS = 10_000;
 /** Far larger than any JSON response from a node. */
@@ -173,7 +170,8 @@ async function requestHttp(
     keepAliveInitialDelay: KEEPALIVE_DELAY_MS,
     signal,
   };
-  if (tls === null) return sendRequest(request(options), post);
+  // Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why.
+  if (tls === null) return sendRequest(process.getBuiltinModule('node:http').request(options), post);
   const https = await import('node:https');
   return sendRequest(https.request({ ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }), post);
 }

@@ -1,5 +1,5 @@
+import { KEY_BYTES_MAX } from '../../client/arguments.ts';
 import { parseMetaFlags } from '../../client/items.ts';
-import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { base64Key } from '../../memcached/encoding.ts';
 import { UsageError } from '../terminal/output.ts';
 import type { TextConnection } from './text-connection.ts';

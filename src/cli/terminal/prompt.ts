@@ -1,4 +1,4 @@
-import { createInterface, type Interface, type ReadLineOptions } from 'node:readline/promises';
+import type { Interface, ReadLineOptions } from 'node:readline/promises';
 import { isatty } from 'node:tty';
 
 /** Reads lines that the user types in a terminal. */
@@ -21,7 +21,8 @@ export function canPrompt(): boolean {
 }
 
 export function openLineEditor(options: ReadLineOptions): Interface {
-  const editor = createInterface({ ...options, terminal: true });
+  // Loaded on demand, because most commands never prompt.
+  const editor = process.getBuiltinModule('node:readline/promises').createInterface({ ...options, terminal: true });
   // After Ctrl-Z and `fg`, node:readline pauses the input, and the process would exit with nothing left to wait for.
   editor.on('SIGCONT', () => editor.resume());
   return editor;

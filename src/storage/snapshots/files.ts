@@ -3,6 +3,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { type Disk, moveFiles, withFile } from '../disk/disk.ts';
 import { wrongClusterError } from '../segments/files.ts';
+import { isSnapshotName, snapshotName } from './names.ts';
 import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead, snapshotCorruptError } from './reader.ts';
 import type {
   SnapshotHead,
@@ -46,20 +47,10 @@ export interface SnapshotsOptions {
 /** The most bytes that one `Snapshots.read` returns. The peer chooses the request length, so this bounds memory use. */
 export const SNAPSHOT_READ_BYTES_MAX = 4 * 1024 * 1024;
 
-const SNAPSHOT_NAME_PATTERN = /^\d{16}-\d+\.snapshot$/;
 const WRITING_SUFFIX = '.tmp';
 const RECEIVING_SUFFIX = '.part';
 /** Matches temporary files left behind by an interrupted snapshot write or transfer. */
 const LEFTOVER_NAME_PATTERN = /^\d{16}-\d+\.snapshot\.(tmp|part)$/;
-
-export function snapshotName(index: number, term: number): string {
-  return `${String(index).padStart(16, '0')}-${term}.snapshot`;
-}
-
-/** Whether this is the name of a complete snapshot file. */
-export function isSnapshotName(name: string): boolean {
-  return SNAPSHOT_NAME_PATTERN.test(name);
-}
 
 /**
  * Opens the snapshot directory and removes incomplete files.

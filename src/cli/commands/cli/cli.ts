@@ -1,12 +1,7 @@
 import { readFileSync } from 'node:fs';
-import { buffer } from 'node:stream/consumers';
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
-import type { Config } from '../../../config/schema.ts';
-import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
-import { newestStatus } from '../../admin/members.ts';
-import { fetchAllStatuses } from '../../admin/node-status.ts';
 import { printWarning, splitOffCommand } from '../../terminal/command.ts';
 import {
   EXIT_FAILURE,
@@ -19,10 +14,8 @@ import {
 } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
-import { deletePrefix, type PrefixDeletion } from './delete-prefix.ts';
-import { runOnChanges } from './follow-command.ts';
-import { listKeys } from './keys.ts';
-import { type Ask, runLines, runShell, type ShellContext } from './shell.ts';
+import type { PrefixDeletion } from './delete-prefix.ts';
+import type { Ask, ShellContext } from './shell.ts';
 import {
   checkRequest,
   describeCommands,
@@ -37,6 +30,8 @@ import { flagsOf, type StoreRequest, warnOfUnusedFlags } from './words.ts';
 /**
  * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
  * it starts an interactive shell on a terminal, or otherwise runs each line of standard input as a command.
+ *
+ * Scripts run single commands in loops, so whatever `get` and `set` do not need is imported lazily.
  */
 
 export interface CliOptions extends TargetOptions, SignalOptions {
@@ -89,6 +84,7 @@ function printErrorAsJson(error: unknown): void {
 async function followWithCommand(words: readonly string[], options: CliOptions): Promise<number> {
   const [name = '', prefix = '', ...rest] = words;
   const argv = splitOffCommand(rest, 'follow [--exact] <prefix> -- <command> [<argument>...]', options.invocation);
+  const { runOnChanges } = await import('./follow-command.ts');
   checkRequest(await buildRequest([name, prefix], options));
   const target = await loadClientTarget(options);
   const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
@@ -101,16 +97,21 @@ async function followWithCommand(words: readonly string[], options: CliOptions):
 async function runCommands(words: readonly string[], options: CliOptions, target: ClientTarget): Promise<number> {
   const { client, base64Items } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
   const { nodes, cluster, config } = target;
-  const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
+  const keys = async (prefix: string, countMax?: number) =>
+    (await import('./keys.ts')).listKeys(nodes, prefix, countMax);
   const transaction = new ShellTransaction(client);
-  const store = { nodes, cluster, configFile: config?.file, readClusterTimeMs: () => readClusterTimeMs(config) };
+  const store = { nodes, cluster, configFile: config?.file };
   // `raftkv status` needs the operator's configuration.
   const outageRemedy =
     config === null
       ? 'Check the addresses, and ask the operator whether a majority of the nodes is running.'
       : 'Run `raftkv status` to diagnose the problem.';
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
-    const remove = (prefix: string) => deletePrefix({ ...store, prefix, signal, confirm: confirmation(request, ask) });
+    const remove = async (prefix: string) => {
+      const { deletePrefix, fetchClusterTimeMs } = await import('./delete-prefix.ts');
+      const readClusterTimeMs = () => fetchClusterTimeMs(config);
+      return deletePrefix({ ...store, readClusterTimeMs, prefix, signal, confirm: confirmation(request, ask) });
+    };
     const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
     return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
@@ -122,6 +123,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const run = async () => {
     const ask = canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
+    const { runLines, runShell } = await import('./shell.ts');
     const { hasDetailedExitCodes } = options.invocation;
     const context = { cluster, hasDetailedExitCodes, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, forScript(context, transaction));
@@ -160,13 +162,6 @@ function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeleti
   return (question) => confirm(question, ask);
 }
 
-/** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */
-async function readClusterTimeMs(config: Config | null): Promise<number | undefined> {
-  if (config === null) return undefined;
-  const access = await loadOperatorAccess(config).catch(() => null);
-  return access === null ? undefined : newestStatus(await fetchAllStatuses(access, config.nodes))?.clusterTimeMs;
-}
-
 function requestOf(
   words: readonly string[],
   { ttl, keepTtl, keyBase64, prefix, exact, yes }: CliOptions,
@@ -180,7 +175,8 @@ async function buildRequest(words: readonly string[], options: CliOptions): Prom
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
   if (file === undefined && !isFromStdin) return requestOf(words, options);
   // A synchronous read of standard input would keep PID 1 from handling signals.
-  const fileValue = file === undefined || file === '-' ? await buffer(process.stdin) : readFileSync(file);
+  const fileValue =
+    file === undefined || file === '-' ? Buffer.concat(await process.stdin.toArray()) : readFileSync(file);
   return { ...requestOf(isFromStdin ? words.slice(0, -1) : words, options), fileValue };
 }
 

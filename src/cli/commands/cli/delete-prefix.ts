@@ -1,11 +1,15 @@
 import { settleAll } from '../../../base/abort.ts';
 import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
 import type { Sender } from '../../../client/nodes/failover.ts';
+import type { Config } from '../../../config/schema.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { base64Key } from '../../../memcached/encoding.ts';
+import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { connectNodes, runBulkWrite } from '../../admin/bulk-write.ts';
 import { listPage, MORE_PAGES, parseListingLine } from '../../admin/listing.ts';
+import { newestStatus } from '../../admin/members.ts';
+import { fetchAllStatuses } from '../../admin/node-status.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
 import { detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from '../../terminal/exit-codes.ts';
@@ -132,4 +136,11 @@ async function nextKeys(sender: Sender, prefix: string, after: string): Promise<
     const { line, before = [] } = await sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
     if (before.length > 0 || line !== MORE_PAGES) return before.map((item) => parseListingLine(item.line).key);
   }
+}
+
+/** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */
+export async function fetchClusterTimeMs(config: Config | null): Promise<number | undefined> {
+  if (config === null) return undefined;
+  const access = await loadOperatorAccess(config).catch(() => null);
+  return access === null ? undefined : newestStatus(await fetchAllStatuses(access, config.nodes))?.clusterTimeMs;
 }
