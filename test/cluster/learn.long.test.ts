@@ -2,66 +2,37 @@ import { pathToFileURL } from 'node:url';
 import type { Page, ViewportSize } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { packageFile } from '../../src/base/package.ts';
-import list from '../../src/page/lesson/lessons.json' with { type: 'json' };
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
-/** Checks the layout and contrast of all lessons in a real browser. */
+/**
+ * Tests the lessons page in a real browser, loaded from a file with no server. learn.long.test.ts covers every position
+ * of every lesson.
+ */
 
+const WIDTHS = [360, 1280, 2560];
 const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
+/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs. */
+const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
+/** The live cluster after its first leader was isolated with a write that it cannot commit. */
+const PARTITIONED_RUN = [
+  'run 110',
+  'propose 3 a',
+  'run 40',
+  'propose 3 b',
+  'run 30',
+  'partition 3 | 1 2 4 5',
+  'propose 3 c',
+  'run 215',
+  'propose 1 d',
+  'run 4',
+];
 
-/**
- * A browser expression that plays a lesson to its end. For each answer, it measures the top of the question, the bottom
- * of the changed content and the top of the button bar.
- */
-const PLAY_AND_MEASURE = `(() => {
-  const main = document.getElementById('next');
-  const rows = () => [...document.querySelectorAll('.node')];
-  const textOf = (row) => row.textContent + row.querySelector('.log').ariaLabel;
-  const seen = [];
-  for (let before = rows().map(textOf); !/(Delete|Change) a line/.test(main.textContent); ) {
-    main.click();
-    if (/What happens next|Show the answer/.test(main.textContent)) continue;
-    const changedRows = rows().filter((row, i) => textOf(row) !== before[i]);
-    // Where time passes, the diagram comes first and shows what changed.
-    const changed = document.body.dataset.timed === 'true' ? [document.getElementById('network')] : changedRows;
-    before = rows().map(textOf);
-    const ends = [document.getElementById('answer'), ...changed].map((part) => part.getBoundingClientRect().bottom);
-    const top = document.getElementById('question').getBoundingClientRect().top;
-    seen.push({ at: location.hash, top, bottom: Math.max(...ends), edge: main.parentElement.getBoundingClientRect().top });
-  }
-  return seen;
-})()`;
-
-interface Measurement {
-  readonly at: string;
-  readonly top: number;
-  readonly bottom: number;
-  readonly edge: number;
-}
-
-/** A browser expression that returns the texts with a contrast ratio below 4.5:1 (WCAG 2.2, 1.4.3). */
-const LOW_CONTRAST_TEXTS = `(() => {
-  const numbers = (color) => color.match(/[\\d.]+/g).map(Number);
-  const light = (color) => {
-    const [r, g, b] = numbers(color).map((part) => {
-      const share = part / 255;
-      return share <= 0.03928 ? share / 12.92 : ((share + 0.055) / 1.055) ** 2.4;
-    });
-    return 0.2126 * r + 0.7152 * g + 0.0722 * b;
-  };
-  const behind = (element) => {
-    const color = getComputedStyle(element).backgroundColor;
-    return numbers(color)[3] === 0 && element.parentElement !== null ? behind(element.parentElement) : color;
-  };
-  const isWeak = (element) => {
-    const [low, high] = [light(getComputedStyle(element).color), light(behind(element))].sort((a, b) => a - b);
-    return (high + 0.05) / (low + 0.05) < 4.5;
-  };
-  return [...document.querySelectorAll('body *:not(.covered, option, script, style, svg *)')]
-    .filter((element) => element.checkVisibility() && [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim() !== ''))
-    .filter(isWeak)
-    .map((element) => element.className + ': ' + element.textContent);
+/** Returns a browser expression that checks that an element is on screen and its center is not covered. */
+const isInView = (selector: string): string => `(() => {
+  const element = document.querySelector('${selector}');
+  const { left, top, width, height } = element.getBoundingClientRect();
+  return element.contains(document.elementFromPoint(left + width / 2, top + height / 2));
 })()`;
 
 describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => {
@@ -77,50 +48,194 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   const open = (address: string, viewport?: ViewportSize) =>
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
-  /** Navigates within the open page by changing the URL hash, as a link does. */
-  const navigate = (address: string) =>
-    page.evaluate(`new Promise((resolve) => {
-      addEventListener('hashchange', resolve, { once: true });
-      location.hash = '${address}';
-    })`);
-
-  it('show the question, the answer and the changed nodes together on a phone', async () => {
-    await open('#live', PHONE);
-    for (const { id, title } of list) {
-      await navigate(`#${id}`);
-      const seen = await page.evaluate<Measurement[]>(PLAY_AND_MEASURE);
-      expect(seen.length, title).toBeGreaterThan(3);
-      expect(
-        seen.filter(({ top, bottom, edge }) => top < 0 || bottom > edge),
-        title,
-      ).toEqual([]);
-    }
+  it('can be played with the keyboard alone', async () => {
+    await open('#commit');
+    const next = page.getByRole('button', { name: 'What happens next?' });
+    await next.press('Enter');
+    await page.getByText('Nodes 1 and 3 wrote the term and vote to disk.').waitFor();
+    expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual([
+      '1 ▸ RequestVote term 1, last 0@0',
+      '3 ▸ RequestVote term 1, last 0@0',
+    ]);
+    await page.keyboard.press('ArrowLeft');
+    await next.waitFor();
+    expect(await page.locator('#board .chip').allTextContents()).toEqual(
+      Array(2).fill('not on disk yet: term 1, vote'),
+    );
+    expect(tab.faults).toEqual([]);
   });
 
-  it('have sufficient contrast in light and dark mode', async () => {
-    await open('#1');
-    for (const address of [
-      '#election.4',
-      '#commit.4',
-      '#figure-8.5.figure-8',
-      '#no-op.0.no-op',
-      '#reads.3',
-      '#reads.4.reads',
-      '#retries.5',
-      '#membership.2',
-      '#wiped-disk.1',
-      '#live.0.log-repair;run%20100;crash%202;stall%201;propose%203%20a;run%209',
-    ]) {
-      await navigate(address);
-      await page.locator('#lessons [aria-current]').hover();
-      if (!address.startsWith('#live')) await page.locator('#next').press('Enter');
-      if (address === '#commit.4') await page.getByRole('button', { name: 'Show the code' }).press('Enter');
-      await page.evaluate('for (const part of document.querySelectorAll("details")) part.open = true');
-      for (const colorScheme of SCHEMES) {
-        await page.emulateMedia({ colorScheme });
-        expect(await page.evaluate(LOW_CONTRAST_TEXTS), `${address}, ${colorScheme}`).toEqual([]);
-      }
-      await page.keyboard.press('Escape');
+  it('label the hidden answer, and reveal it on a click', async () => {
+    await open('#reads');
+    const label = () => page.evaluate('getComputedStyle(document.getElementById("answer"), "::after").content');
+    expect(await label()).toContain('Answer hidden');
+    expect(await page.locator('#feed, #rule').allTextContents()).toEqual(['', '']);
+    await page.locator('#answer').click();
+    expect(await label()).toBe('none');
+    expect(await page.locator('#board .read').textContent()).toBe('read #1: waiting');
+  });
+
+  it('draw a partition between two nodes', async () => {
+    await open('#commit');
+    expect(await page.locator('.link[data-cut="true"]').getAttribute('data-link')).toBe('1-3');
+    expect(await page.locator('#board .partition').allTextContents()).toEqual(['× cannot reach 3', '× cannot reach 1']);
+  });
+
+  it('give each term of Figure 7 its own color', async () => {
+    await open('#log-repair.2');
+    const colors = await page.evaluate<Record<string, string>>(`Object.fromEntries(
+      [...document.querySelectorAll('.log .entry')].map((box) => [box.firstChild.data, getComputedStyle(box).borderColor]))`);
+    expect(Object.keys(colors)).toEqual(expect.arrayContaining(['2', '8']));
+    expect(new Set(Object.values(colors)).size).toBe(Object.keys(colors).length);
+  });
+
+  it('keep their position when the reader skips to the controls', async () => {
+    await open('#log-repair');
+    await page.getByRole('link', { name: 'Skip to the controls' }).press('Enter');
+    await page.locator('#next:focus').waitFor();
+    await expect.poll(() => page.evaluate('location.hash')).toBe('#log-repair');
+    expect(await page.locator('#place').textContent()).toContain('Lesson 3: Log repair');
+  });
+
+  it('let the reader delete a line in free play, and take back what it broke', async () => {
+    await open('#live');
+    await page.getByLabel('Try deleting a line').selectOption('Lesson 2: Votes and commits');
+    await page.getByRole('button', { name: 'Time out', exact: true }).press('Enter');
+    const step = page.getByRole('button', { name: 'Step' });
+    for (let i = 0; i < 3; i++) await step.click();
+    await page.locator('#violations [data-kind="invariant"]', { hasText: 'a vote that is not persisted' }).waitFor();
+    const field = page.getByLabel('Enter a command');
+    await field.fill('hello');
+    await page.keyboard.press('Enter');
+    await page.getByText('The network is partitioned: 1 | 2 3.').waitFor();
+    expect(await field.inputValue()).toBe('hello');
+    expect(await page.evaluate(isInView('#command'))).toBe(true);
+    for (let i = 0; i < 3; i++) await page.getByRole('button', { name: 'Back', exact: true }).click();
+    expect(await page.locator('#violations li').count()).toBe(0);
+    expect(tab.faults).toEqual([]);
+  });
+
+  it('do not describe a rejected command as if it had run', async () => {
+    await open('#0');
+    await page.getByLabel('Enter a command').fill('crash 7');
+    await page.keyboard.press('Enter');
+    expect(await page.locator('#output li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
+  });
+
+  it('report an unknown command in place of the previous output', async () => {
+    await open('#0;state');
+    const field = page.getByLabel('Enter a command');
+    const error = page.getByText('Unknown command: blah.');
+    await field.fill('blah');
+    await field.press('Enter');
+    expect([await error.isVisible(), await page.locator('#output').isVisible()]).toEqual([true, false]);
+    await field.fill('state');
+    await field.press('Enter');
+    expect([await error.isVisible(), await page.locator('#output').isVisible()]).toEqual([false, true]);
+  });
+
+  it('make the list of events a single tab stop, with arrow keys inside', async () => {
+    await open('#live;run%20100;propose%203%20a;run%2030');
+    const lines = page.locator('#feed button');
+    await lines.first().press('ArrowDown');
+    expect(await page.locator('#feed :focus').textContent()).toBe(await lines.nth(1).textContent());
+    await page.keyboard.press('Tab');
+    expect(await page.locator('#feed :focus').count()).toBe(0);
+  });
+
+  it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
+    await open('#0;campaign%201');
+    const focused = () => page.evaluate<string>('document.activeElement.textContent');
+    await page
+      .getByRole('button', { name: '1 ▸ pre-vote request term 1, last 0@0', exact: true })
+      .first()
+      .press('Enter');
+    expect(await focused()).toBe('1 ▸ pre-vote request term 1, last 0@0');
+    await page.keyboard.press('Enter');
+    expect(await focused()).toBe('2 ▸ pre-vote: yes, term 1');
+  });
+
+  it('show a rule beside the whole function that implements it', async () => {
+    await open('#figure-8.4');
+    await page.locator('#next').click();
+    expect(await page.locator('#rule small').textContent()).toMatch(/^Figure 2, Leaders/);
+    await page.getByRole('button', { name: 'Show the code' }).press('Enter');
+    const dialog = page.getByRole('dialog', { name: 'Commit by counting replicas' });
+    expect(await dialog.locator('pre').first().textContent()).toMatch(
+      /export function advanceCommit\(.*sendCommit.*}$/,
+    );
+    expect(await dialog.locator('mark').first().textContent()).toContain('if (log.termAt(held) !== core.term) return;');
+    await page.keyboard.press('Escape');
+    await page.getByRole('button', { name: 'Node 3 acknowledged entry 2.' }).click();
+    await page.getByRole('dialog', { name: 'Record a success' }).waitFor();
+    expect(tab.faults).toEqual([]);
+  });
+
+  it.each([
+    ['#no-op.0.no-op', 'progress', 'Raft is still safe'],
+    ['#figure-8.5.figure-8', 'safety', 'A safety property of Raft is violated'],
+  ])('tell a loss of progress from a loss of safety: %s', async (address, kind, heading) => {
+    await open(address);
+    await page.locator('#next').click();
+    expect(await page.locator('#violations li').getAttribute('data-kind')).toBe(kind);
+    expect(await page.locator('#violations strong').textContent()).toContain(heading);
+  });
+
+  it('explain a mangled link, and show its text as text', async () => {
+    await open('#lesson-3');
+    expect(await page.getByRole('alert').textContent()).toContain('There is no lesson "lesson-3"');
+    await open(`#live;${encodeURIComponent('<b>crash</b> 1')}`);
+    expect(await page.getByRole('alert').textContent()).toContain('command "<b>crash</b> 1" was skipped: unknown');
+    expect(tab.faults).toEqual([]);
+  });
+
+  it('show the result of a button on a phone without moving the buttons', async () => {
+    await open('#live;run%20100', PHONE);
+    const crash = page.getByRole('button', { name: 'Crash the leader' });
+    const before = await crash.boundingBox();
+    await crash.click();
+    expect(await page.locator('#status').textContent()).toContain('No leader');
+    expect(await page.evaluate(isInView('.peer[data-role="down"]'))).toBe(true);
+    expect(await crash.boundingBox()).toEqual(before);
+  });
+
+  it('keep the focus and the button positions while a line is deleted and restored', async () => {
+    await open('#commit.6');
+    const focused = () => page.evaluate('document.activeElement.id');
+    const main = page.locator('#next');
+    const before = await main.boundingBox();
+    for (const text of ['Continue', 'Show the answer', 'Delete a line', 'What happens next?']) {
+      await main.press('Enter');
+      await expect.poll(() => main.textContent()).toBe(text);
+    }
+    expect([await focused(), await main.boundingBox()]).toEqual(['next', before]);
+    await page.getByRole('button', { name: 'Restore it' }).press('Enter');
+    await page.locator('#deletion').waitFor({ state: 'hidden' });
+    await page.evaluate('location.hash = "#live"');
+    const choice = page.locator('#choice');
+    await choice.press('ArrowDown');
+    await choice.press('ArrowLeft');
+    expect(await focused()).toBe('choice');
+  });
+
+  describe.runIf(wantsScreenshots)('screenshots', () => {
+    it.each(SCHEMES)('of the live cluster and of a violation, %s', async (colorScheme) => {
+      await page.emulateMedia({ colorScheme, reducedMotion: 'no-preference' });
+      await open(`#live;${PARTITIONED_RUN.map(encodeURIComponent).join(';')}`, { width: 1280, height: 740 });
+      await page.screenshot({ path: packageFile(`docs/images/lesson-${colorScheme}.png`) });
+      await page.emulateMedia({ reducedMotion: 'reduce' });
+      await open('#figure-8.5.figure-8', { width: 1280, height: 740 });
+      await page.locator('#next').press('Enter');
+      await page.screenshot({ path: packageFile(`docs/images/lesson-violation-${colorScheme}.png`) });
+    });
+  });
+
+  it('need no horizontal scrolling, from a phone to a large screen', async () => {
+    await open('#log-repair');
+    for (const width of WIDTHS) {
+      await page.setViewportSize({ width, height: 800 });
+      await page.getByRole('button', { name: /What happens next|Continue/ }).click();
+      await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(width);
     }
   });
 });

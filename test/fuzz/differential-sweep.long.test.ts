@@ -1,5 +1,6 @@
 import { comparesBinaryWithMemcached } from './binary-differential.ts';
 import { comparesWithMemcached } from './differential.ts';
 
-comparesWithMemcached(1);
-comparesBinaryWithMemcached(1);
+/** The same test as differential.test.ts, with many more streams. */
+comparesWithMemcached(120);
+comparesBinaryWithMemcached(200);
