@@ -10,8 +10,9 @@ delete process.env['NODE_EXTRA_CA_CERTS'];
 // On macOS, TMPDIR is behind a symlink, so a process that runs there would report other paths than its test expects.
 if (process.env['TMPDIR']) process.env['TMPDIR'] = realpathSync(process.env['TMPDIR']);
 
-/** Tests that take minutes: `npm run test:long`. */
-const LONG = ['test/**/*.long.test.ts'];
+/** A file's name says when it runs (docs/internals/testing.md, "Where a test goes"). */
+const GATE = 'test/**/*.gate.test.ts';
+const LONG = 'test/**/*.long.test.ts';
 
 /** Tests that boot machines, which `npm run test:hosts` and `npm run test:kubernetes` prepare. */
 const HOSTS = 'test/{hosts,kubernetes}/**';
@@ -19,41 +20,13 @@ const HOSTS = 'test/{hosts,kubernetes}/**';
 /** Only a hang takes this long, even on a busy machine. */
 const LONG_TEST_MS_MAX = 900_000;
 
-/** A tagged test stays in the file of its module. `npm test` filters it out, and every other run includes it. */
+/** A tagged test stays in the file of its module. `npm test` and the gate filter it out. */
 const TAGS = [
   {
     name: 'long',
     description: 'Sweeps many inputs, handles a lot of data or waits for a real timeout',
     timeout: LONG_TEST_MS_MAX,
   },
-];
-
-/** Tests that run raftkv as a process, and check that it starts, sizes its heap, survives a crash and restarts. */
-const PROCESSES = [
-  'test/bundle.test.ts',
-  'test/cli/main.test.ts',
-  'test/cluster/crashes.test.ts',
-  'test/cluster/quick-start.test.ts',
-  'test/library/cluster.test.ts',
-  'test/node/resources.test.ts',
-];
-
-/**
- * The remaining end-to-end tests: features, documentation examples, data from releases, and third-party tools. Together
- * they take longer than the unit tests, so they run with the long tests.
- */
-const END_TO_END = [
-  'test/cluster/**/*.test.ts',
-  'test/clients/**/*.test.ts',
-  'test/docs/**/*.test.ts',
-  'test/cli/commands/{archive,undo}/commands.test.ts',
-  'test/cli/commands/{node,offline}.test.ts',
-  'test/cli/commands/member/member.test.ts',
-  'test/cli/commands/spawn/spawner.test.ts',
-  'test/deploy.test.ts',
-  'test/fixtures/data.test.ts',
-  'test/fuzz/differential.test.ts',
-  'test/released/{cluster,types}.test.ts',
 ];
 
 /**
@@ -69,8 +42,9 @@ const common = {
   // Transforming the source dominates the cost of running a single file.
   experimental: { fsModuleCache: true },
   expect: { poll: { timeout: 60_000 } },
-  testTimeout: 120_000,
-  hookTimeout: 120_000,
+  // Longer than the sum of a test's own timeouts, so that a failing test reports what it was waiting for.
+  testTimeout: 300_000,
+  hookTimeout: 180_000,
 } as const;
 
 /** Leaves one core free, like vitest's default, but uses both cores of a two-core machine. */
@@ -81,7 +55,7 @@ const MEMORY_FOLDER = '/dev/shm';
 const MEMORY_BYTES_MIN = 2 * 1024 ** 3;
 
 /**
- * `npm test` keeps temporary files in memory if there is enough and `TMPDIR` is unset. A node preallocates and syncs
+ * Tests keep temporary files in memory if there is enough and `TMPDIR` is unset. A node preallocates and syncs
  * its log before it serves, which would slow many tests down on a disk. A killed process leaves the same files either
  * way. The long tests and some in `test/storage` use a real disk.
  */
@@ -108,13 +82,6 @@ const short = {
   execArgv: ['--no-turbo-inlining', '--min-semi-space-size=16', '--initial-old-space-size=256'],
 };
 
-const withProcesses = {
-  ...short,
-  // Longer than the sum of a test's own timeouts, so that a failing test reports what it was waiting for.
-  testTimeout: 300_000,
-  hookTimeout: 180_000,
-};
-
 /** Projects of different `groupOrder` run one after the other. */
 export default defineConfig({
   test: {
@@ -125,23 +92,19 @@ export default defineConfig({
           ...short,
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: [...PROCESSES, ...END_TO_END, ...LONG, HOSTS],
+          exclude: [GATE, LONG, HOSTS],
         },
       },
       {
-        test: { ...withProcesses, name: 'processes', include: PROCESSES },
-      },
-      {
-        test: { ...withProcesses, name: 'long-end-to-end', include: END_TO_END, exclude: [...PROCESSES, ...LONG] },
+        test: { ...short, name: 'gate', include: [GATE], testTimeout: LONG_TEST_MS_MAX },
       },
       {
         test: {
           ...common,
-          name: 'long-running',
-          include: LONG,
+          name: 'long',
+          include: [LONG],
           isolate: true,
           testTimeout: LONG_TEST_MS_MAX,
-          hookTimeout: 180_000,
           // Each runs several busy processes that write to one disk.
           maxWorkers: 2,
           sequence: { groupOrder: 2 },

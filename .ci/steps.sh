@@ -1,6 +1,8 @@
 # Runs, times and counts the steps of .ci/run. Results go to files in $work, so that steps can run in the background.
 
 work=$(mktemp -d)
+# Some tests run the Node.js in it as another user.
+chmod 755 "$work"
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$work"' EXIT
 touch "$work/steps" "$work/failures" "$work/skips" "$work/executed"
 declare -A background_pids

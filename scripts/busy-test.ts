@@ -15,7 +15,7 @@ import type { JsonTestResults } from 'vitest/node';
 
 const ROOT = resolve(import.meta.dirname, '..');
 const VITEST = join(ROOT, 'node_modules/vitest/vitest.mjs');
-const PROJECTS = ['--project', 'unit', '--project', 'processes', '--tagsFilter', 'not long'];
+const PROJECTS = ['--project', 'unit', '--tagsFilter', 'not long'];
 /** A busy loop that exits when its parent pid changes, which means that the parent has died. */
 const BUSY_LOOP = `
   const parent = process.ppid;

@@ -1,10 +1,10 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parse } from 'yaml';
-import { installPackages } from './support/install-packages.ts';
+import { installPackages, npmEnvironment } from './support/install-packages.ts';
 
 const root = join(import.meta.dirname, '..');
 let folder: string;
@@ -50,15 +50,10 @@ describe('.ci/run', () => {
   const commandsOf = ({ stdout }: { stdout: string }) => stdout.match(/^ran (run|test|node_modules).*/gm) ?? [];
   const checksumOf = ({ stdout }: { stdout: string }) => /^Checksum .*: (\d+ \d+)$/m.exec(stdout)?.[1];
 
-  function listFiles(): string[] {
-    const argv = ['node_modules/vitest/vitest.mjs', 'list', '--filesOnly'];
-    return execFileSync(process.execPath, argv, { cwd: root, encoding: 'utf8' }).match(/test\/.*\.ts/g) ?? [];
-  }
-
   it('lists each skipped test once, counts it in its steps, and ends with the totals', () => {
     const { status, stdout } = run({});
     expect(stdout).toContain('\nskipped tests:\na test [a reason]\n\n');
-    expect(stdout).toMatch(/^npm test +v20\.0\.0 +2 +0 +1 +\d+ +\d+$/m);
+    expect(stdout).toMatch(/^npm test +v20\.\S+ +2 +0 +1 +\d+ +\d+$/m);
     expect(stdout).toMatch(/\n\d+ passed, 0 failed\n$/);
     expect(status).toBe(0);
   });
@@ -76,11 +71,10 @@ describe('.ci/run', () => {
     expect(checksumOf(run({ npm }))).not.toBe(checksumOf(run({})));
   });
 
-  it('names no test that does not exist, which vitest would ignore', () => {
-    const files = listFiles();
-    const filters = commandsOf(run({})).flatMap((command) => command.match(/(?<= )test\/\S+/g) ?? []);
-    expect(filters).toContain('test/docs/shell-scripts.test.ts');
-    expect(filters.filter((filter) => !files.some((file) => file.startsWith(filter)))).toEqual([]);
+  it('runs the long steps on Node.js 24, and the others on the oldest and newest version, whatever is installed', () => {
+    const { stdout } = run({});
+    const majorsOf = (step: string) => stdout.match(new RegExp(`(?<=^${step} +v)\\d+`, 'gm'))?.join();
+    expect(['gate tests', 'sim', 'npm test', 'process tests'].map(majorsOf)).toEqual(['24', '24', '20,26', '20,26']);
   });
 
   it.each([
@@ -130,7 +124,7 @@ describe('.ci/run', () => {
     expect(stdout).toMatch(/--project unit .* sweeps=whole/);
     const shards = stdout.match(/(?<=--project !unit --shard )\S+(?= .* sweeps=whole)/g) ?? [];
     expect(shards).toEqual(Array.from({ length: shards.length || 1 }, (_, i) => `${i + 1}/${shards.length}`));
-    for (const major of [22, 24, 26]) expect(stdout).toMatch(new RegExp(`^process tests +v${major}`, 'm'));
+    for (const major of [20, 22, 26]) expect(stdout).toMatch(new RegExp(`^process tests +v${major}`, 'm'));
     expect(status).toBe(0);
   });
 
@@ -170,6 +164,32 @@ describe('.ci/run', () => {
   });
 });
 
+it('runs each test file in the one project that its name says', () => {
+  const argv = ['node_modules/vitest/vitest.mjs', 'list', '--filesOnly', '--json'];
+  const listed: { file: string; projectName: string }[] = JSON.parse(
+    execFileSync(process.execPath, argv, { cwd: root, encoding: 'utf8' }),
+  );
+  const files = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' }).filter((file) =>
+    /^(?!hosts|kubernetes).*\.test\.ts$/.test(file),
+  );
+  // A misspelled suffix would otherwise put a file into `npm test`.
+  const expected = files.map(
+    (file) => `${join(root, 'test', file)} ${file.replace('.runtimes', '').split('.').slice(1, -2).join() || 'unit'}`,
+  );
+  expect(listed.map(({ file, projectName }) => `${file} ${projectName}`).sort()).toEqual(expected.sort());
+});
+
+it('runs a script and its children on the chosen Node.js, and passes on its exit code', { tags: 'long' }, () => {
+  const argv = [
+    'scripts/with-node.js',
+    '-p',
+    'process.exitCode = 7, child_process.execSync("node -v") + process.version',
+  ];
+  const env = { ...npmEnvironment(), TEST_NODE_VERSION: '22.24.0' };
+  const { status, stdout } = spawnSync(process.execPath, argv, { cwd: root, env, encoding: 'utf8' });
+  expect([status, stdout]).toEqual([7, 'v22.24.0\nv22.24.0\n']);
+});
+
 it("a failed installation fails with npm's output if packages are required", async () => {
   onTestFinished(() => void vi.unstubAllEnvs());
   vi.stubEnv('REQUIRE_PACKAGES', undefined);
@@ -192,7 +212,7 @@ describe("CI's reporter", () => {
     console.warn('skipped: no tool on this machine');
     it('passes', () => {});
     it('fails', () => expect(1).toBe(2));
-    it('is long', { tags: 'long' }, () => {});
+    it('is long', () => {});
     it('gives a note', ({ skip }) => skip('no network'));
     describe.skipIf(!hasTool)('the tool', () => {
       it('works', () => {});

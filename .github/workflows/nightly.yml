@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [short, sweeps, long-1, long-2, long-3, long-4, simulators, soak]
+        part: [short, runtimes, sweeps, long-1, long-2, long-3, long-4, long-5, simulators, soak]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -2,6 +2,8 @@
  * Runs benchmarks on local clusters of the current build. They print figures and set no limits, so they are not part
  * of CI. Run them on an otherwise idle Linux machine.
  */
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { archive } from './archive.ts';
 import type { Size } from './benchmark.ts';
@@ -18,6 +20,8 @@ import { largeStore, snapshots } from './storage.ts';
 import { subscriptions } from './subscriptions.ts';
 import { undo } from './undo.ts';
 import { exportAndImport, usage } from './usage.ts';
+
+const RAFTKV = join(import.meta.dirname, '../../bin/raftkv.js');
 
 interface Benchmark {
   readonly name: string;
@@ -104,6 +108,10 @@ const USAGE = [
 
 // Exiting runs the handlers that kill the nodes and remove their data.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
+// The benchmarks that run other stores add their versions to the results.
+console.log(
+  `raftkv ${execFileSync(process.execPath, [RAFTKV, '--version'], { encoding: 'utf8' }).trim()} on Node.js ${process.versions.node}`,
+);
 const tool = TOOLS.find(({ name }) => name === process.argv[2]);
 await (tool?.run ?? runBenchmarks)();
 

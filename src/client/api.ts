@@ -2,7 +2,7 @@
  * The public types of the client library. Applications implement `Client`, `Transaction` and `Copy` in wrappers and
  * test doubles, which a new member would break. New members belong in `RaftkvClient`, `TransactionContext` and
  * `Subscription`, which only this library implements. A released signature gets no new overload or wider parameter,
- * because wrappers take their parameter types from it (test/released/types.test.ts).
+ * because wrappers take their parameter types from it (test/released/types.gate.test.ts).
  */
 import type { ConnectionOptions } from 'node:tls';
 import type { ErrorCode, ErrorReason, RaftkvError } from '../base/errors.ts';

@@ -256,7 +256,7 @@ const COMMANDS: Steps = {
   completion: (session) => session.run('raftkv completion bash', /^complete .*raftkv/m),
 };
 
-/** The scripts that users run in a clone. `npm start` is in test/cluster/quick-start.test.ts. */
+/** The scripts that users run in a clone. `npm start` is in test/cluster/quick-start.runtimes.test.ts. */
 const SCRIPTS: Steps = {
   async dev(session) {
     const dev = await session.spawn(`npm run dev --prefix ${root} -- spawn -c ${session.path('cluster.json')}`);

@@ -127,7 +127,7 @@ describe.concurrent.each(accesses)('a cluster that requires $what from its clien
     return guest.open(`${host}:${clientPort}`, identity(), logsIn);
   };
 
-  // All nodes behave the same (cluster/commands.test.ts), so each client uses only one.
+  // All nodes behave the same (cluster/commands.long.test.ts), so each client uses only one.
   describe.concurrent.each(clients.map((guest, i) => ({ ...guest, id: 1 + (i % nodes) })))(
     '$name',
     ({ id, ...guest }) => {

@@ -18,7 +18,7 @@ const AGAIN_AFTER_MS = 20;
 
 /**
  * Kills the leader while the client writes, and checks on the other nodes that no acknowledged write is lost. Returns
- * the killed node. cluster/failover.test.ts covers how soon a new leader takes over.
+ * the killed node. cluster/failover.gate.test.ts covers how soon a new leader takes over.
  */
 export async function writeThroughAKill(cluster: Cluster, writer: Writer, prefix: string): Promise<number> {
   const leader = await cluster.leader();

@@ -9,10 +9,12 @@ const MAIN = fileURLToPath(new URL('../../scripts/benchmarks/main.ts', import.me
 const run = (...args: string[]) =>
   spawnSync(process.execPath, ['--import', 'tsx', MAIN, ...args], { encoding: 'utf8' });
 
-it('runs only the named benchmark, and prints its figures', () => {
+it('runs only the named benchmark, and prints the versions and its figures', () => {
   const { status, stdout, stderr } = run('--quick', 'expiry-delay');
   expect(status, stderr).toBe(0);
-  expect(stdout).toMatch(/^expiry-delay: .*\n {2}.*: p50 -?[\d.]+, p99 .* \(1 samples\)\n$/);
+  expect(stdout).toMatch(
+    /^raftkv \d.* on Node\.js \d.*\nexpiry-delay: .*\n {2}.*: p50 -?[\d.]+, p99 .* \(1 samples\)\n$/,
+  );
 });
 
 it('rejects an unknown name, and lists the benchmarks', () => {

@@ -18,7 +18,7 @@ describe('a history recorded under kills, pauses and partitions', () => {
     expectLinearizableUnderFaults(cluster, { seed: SEED, repeats: 1, progress: 150 }));
 });
 
-/** The history above covers leader kills. Graceful stops are in the long tests, counters in `docs/recipes.test.ts`. */
+/** The history above covers leader kills. Graceful stops are in the long tests, and counters in `test/docs`. */
 itSurvivesCrashes(() => cluster, {
   leaders: 0,
   stops: 0,

@@ -5,8 +5,8 @@ import { packageFile } from '../../src/base/package.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
 /**
- * Tests the lessons page in a real browser, loaded from a file with no server. learn.long.test.ts covers every position
- * of every lesson.
+ * Tests the lessons page in a real browser, loaded from a file with no server. learn-layout.long.test.ts covers every
+ * position of every lesson.
  */
 
 const WIDTHS = [360, 1280, 2560];

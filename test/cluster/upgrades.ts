@@ -13,7 +13,7 @@ import { type Release, releaseOf, releasesFrom, type Version } from '../support/
 import { listFilesRecursively } from '../support/stored-data.ts';
 
 /**
- * The steps of docs/guides/upgrading.md, for the `upgrades*.long.test.ts` files, which run them with real binaries.
+ * The steps of docs/guides/upgrading.md, for the `upgrades*.test.ts` files, which run them with real binaries.
  *
  * `RAFTKV_RUNS=10` repeats the upgrades that are visible to applications, each time with a new cluster, to measure the
  * pauses that they see.

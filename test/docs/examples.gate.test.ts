@@ -42,7 +42,7 @@ function examplesOn(page: string): Example[] {
 }
 
 const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`);
-/** The examples of the HTTP reference have a format of their own, and http.test.ts runs them. */
+/** The examples of the HTTP reference have a format of their own, and http.gate.test.ts runs them. */
 const HTTP_REFERENCE = /\/http(-api)?\.md$/;
 const pages = ['README.md', ...docs.sort()].filter(
   (path) => path.endsWith('.md') && !HTTP_REFERENCE.test(path) && examplesOn(path).length > 0,

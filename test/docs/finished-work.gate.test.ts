@@ -30,7 +30,7 @@ function captureLoggedErrors() {
   return logged;
 }
 
-it('work keeps its result or its error if all nodes stop just before the cleanup', { tags: 'long' }, async () => {
+it('work keeps its result or its error if all nodes stop just before the cleanup', async () => {
   const cluster = await startCluster({ inProcess: true });
   onTestFinished(() => cluster.stop());
   const store = connect({ nodes: cluster.addresses });

@@ -1,5 +1,5 @@
 /**
- * Runs the examples marked ```console scenario against real clusters. Unlike those in examples.test.ts, they need
+ * Runs the examples marked ```console scenario against real clusters. Unlike those in examples.gate.test.ts, they need
  * something to happen around them, such as nodes being stopped or a memcached server running.
  *
  * A line that starts with `$ ` runs in bash and must succeed. Each line shown below it must appear in its output,

@@ -85,7 +85,7 @@ async function runOnAllCores(
 async function exploreTests({ foundIn, nextSeed, report }: Exploration): Promise<void> {
   const generated = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
     .map((file) => join('test', file))
-    .filter((file) => /(?<!\.long)\.test\.ts$/.test(file))
+    .filter((file) => /(?<!\.(long|gate|runtimes))\.test\.ts$/.test(file))
     .filter((file) => /'fast-check'|\/seed\.ts'/.test(readFileSync(join(root, file), 'utf8')))
     .sort();
   for (let seed = nextSeed(); seed !== null; seed = nextSeed()) {

@@ -1,6 +1,6 @@
 import { comparesBinaryWithMemcached } from './binary-differential.ts';
 import { comparesWithMemcached } from './differential.ts';
 
-/** The same test as differential.test.ts, with many more streams. */
+/** The same test as differential.long.test.ts, with many more streams. */
 comparesWithMemcached(120);
 comparesBinaryWithMemcached(200);

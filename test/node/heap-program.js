@@ -1,4 +1,4 @@
-// Runs a scenario of resources.test.ts with a node's garbage collector settings, and prints the measurement.
+// Runs a scenario of resources.runtimes.test.ts with a node's garbage collector settings, and prints the measurement.
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { tuneGarbageCollector } from '../../src/node/resources.ts';

@@ -1,4 +1,4 @@
-/** Runs one scenario of `cuts.long.test.ts` inside its private namespaces, and prints the report. */
+/** Runs one scenario of `cuts.gate.test.ts` inside its private namespaces, and prints the report. */
 import { cutCommands } from './commands.ts';
 import { type Report, sh } from './drive.ts';
 import { cutInstaller } from './installer.ts';

@@ -1,14 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { fuzzCores } from './core-fuzz.ts';
 import { runSeed } from './fuzz-run.ts';
 
 /** To print the full trace of one seed: `RAFT_FUZZ_SEED=123 npx vitest run test/raft/core-fuzz.test.ts`. */
 const oneSeed = process.env['RAFT_FUZZ_SEED'];
 
 if (oneSeed === undefined) {
-  // core-fuzz.long.test.ts continues with seed 51.
-  fuzzCores(1, 50);
-
   describe('a seed', () => {
     it('reproduces the same run', () => {
       const runs = [1, 2].map(() => {

@@ -5,7 +5,7 @@ const SEEDS_PER_TEST = 100;
 
 /** Defines tests for a range of fuzz seeds (see fuzz-run.ts). Each run must elect a leader and commit entries. */
 export function fuzzCores(from: number, seeds: number): void {
-  describe('a cluster of cores under random faults', { tags: 'long' }, () => {
+  describe('a cluster of cores under random faults', () => {
     const totals = new Map<string, number>();
     for (let first = from; first < from + seeds; first += SEEDS_PER_TEST) {
       const count = Math.min(SEEDS_PER_TEST, from + seeds - first);

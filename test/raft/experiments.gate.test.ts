@@ -45,7 +45,6 @@ describe('the experiments in the Raft docs', () => {
 
   it.each(experiments)(
     'change $transcript as documented when "$line" is deleted',
-    { tags: 'long' },
     async ({ transcript, diff, ...deletion }) => {
       const before = stepsOf(whole, transcript);
       const after = stepsOf(await loadPlayer(deletion), transcript);

@@ -29,14 +29,12 @@ it('every released name that cluster operators use still exists', async () => {
   expect(lost, lost.join('\n')).toEqual([]);
 });
 
-it('every released name of permissions, archives, undo, exports, diagnostics and shell scripts still exists', {
-  tags: 'long',
-}, async () => {
+it('every released name of permissions, archives, undo, exports, diagnostics and shell scripts still exists', async () => {
   const lost = lostSinceReleases('tools', await namesOfTools());
   expect(lost, lost.join('\n')).toEqual([]);
 });
 
-it.each(releases)('an application that uses every export of %s still compiles', { tags: 'long' }, (release) => {
+it.each(releases)('an application that uses every export of %s still compiles', (release) => {
   const program = join(import.meta.dirname, release, 'program.ts');
   const { stdout } = spawnSync(COMPILER, [...OPTIONS, program], { cwd: root, encoding: 'utf8' });
   const lines = readFileSync(program, 'utf8').split('\n');

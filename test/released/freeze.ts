@@ -24,8 +24,8 @@ try {
   rmSync(copy, { recursive: true, force: true });
   mkdirSync(copy);
   for (const name of readdirSync(import.meta.dirname)) {
-    // The long tests record nothing, and fail without the directories of earlier releases.
-    if (name.endsWith('.ts') && !name.endsWith('.long.test.ts'))
+    // The tests that run released clients record nothing, and fail without the directories of earlier releases.
+    if (name.endsWith('.ts') && (!name.endsWith('.test.ts') || /^(names|cluster|types)\./.test(name)))
       cpSync(join(import.meta.dirname, name), join(copy, name));
   }
   cpSync(join(import.meta.dirname, '../support/releases.ts'), join(project, 'test/support/releases.ts'));

@@ -11,8 +11,8 @@ import { lostSinceReleases } from './releases.ts';
 import { namesOfSettings } from './setting-names.ts';
 
 /**
- * Verifies that the names that applications rely on still exist. `cluster.test.ts` covers those that need a running
- * cluster or a compiler.
+ * Verifies that the names that applications rely on still exist. `cluster.gate.test.ts` covers those that need a
+ * running cluster or a compiler.
  */
 
 const readSchema = (file: string) => JSON.parse(readFileSync(resolve(import.meta.dirname, '../..', file), 'utf8'));

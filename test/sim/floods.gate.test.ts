@@ -48,7 +48,7 @@ function makeAllLag(cluster: PlacementCluster): void {
 const hasNewLeader = ({ nodes, first }: PlacementCluster) =>
   nodes.some((node) => node !== first && node.core?.role === 'leader');
 
-describe('a flood of pipelines', { tags: 'long' }, () => {
+describe('a flood of pipelines', () => {
   it(
     'shares the full capacity evenly, and delays a quiet client by a fraction of its backlog',
     simulate((cluster) => {
@@ -79,7 +79,7 @@ describe('a flood of pipelines', { tags: 'long' }, () => {
   );
 });
 
-describe('lagging nodes', { tags: 'long' }, () => {
+describe('lagging nodes', () => {
   it.each([
     ['the leader', [0]],
     ['both followers', [1, 2]],

@@ -13,7 +13,7 @@ interface TestReport {
 
 /** Runs unit tests in `project`, which is the repository or a copy of it. */
 export async function runUnitTests(args: readonly string[], project: string, seed = SEED): Promise<TestReport> {
-  const argv = [join(root, 'node_modules/vitest/vitest.mjs'), 'run', '--project', 'unit', ...args, '--reporter=json'];
+  const argv = [join(root, 'node_modules/vitest/vitest.mjs'), 'run', ...args, '--reporter=json'];
   const output = await outputOf(argv, project, { ...process.env, RAFTKV_SEED: `${seed}` });
   const report: JsonTestResults = JSON.parse(output.slice(output.indexOf('{"numTotalTestSuites"')));
   const failures = report.testResults

@@ -82,7 +82,7 @@ describe.runIf(platformHas('file modes'))('raftkv init --production', () => {
   });
 });
 
-describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () => {
+describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
   it("adds and removes machines, and never reuses a removed node's id", async () => {
     expect((await bundle('--remove', 'c')).stdout).toContain('raftkv member remove');
     expect((await bundle('--add', 'd')).stdout).toContain('d is node 4');
@@ -179,7 +179,7 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', { tags: 'long' }, () 
   });
 });
 
-describe.runIf(platformHas('file modes'))('push.sh', { tags: 'long' }, () => {
+describe.runIf(platformHas('file modes'))('push.sh', () => {
   /** The ssh stub runs `fault`, and then its last argument in a local directory. */
   function push(host: string, fault = '') {
     const stubs = { raftkv: '', sudo: '', ssh: `for command; do :; done\n${fault}\ncd ../home && sh -c "$command"` };

@@ -253,7 +253,7 @@ describe('RaftLog', () => {
     });
   });
 
-  it('lets minor garbage collections free evicted entries', { tags: 'long' }, async () => {
+  it('lets minor garbage collections free evicted entries', async () => {
     const MIB = 1024 * 1024;
     const log = logOf([], MIB / 2);
     const bytesBefore = await baselineBufferBytes();

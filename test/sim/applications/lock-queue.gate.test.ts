@@ -11,7 +11,7 @@ import { soloScenes } from './workloads/scenes.ts';
 /** Some seeds simulate older nodes, which share no queue. */
 const SEEDS = range(sampleOf(60)).filter((seed) => new Cluster(new World(null), seed).version === 'newest');
 
-it.each(Object.entries(lockQueueScripts))('%s', { tags: 'long' }, async (name, script) => {
+it.each(Object.entries(lockQueueScripts))('%s', async (name, script) => {
   const play = (seed: number) => runSeed(seed, null, [soloScenes('lock queue', { [name]: script })]);
   for (const seed of SEEDS) await runChecked(seed, play);
 });

@@ -79,7 +79,7 @@ it.each([
   ['slow updates', { keys: 1, updates: 800, functionMs: 40 }, writeSteadily],
   ['updates of many keys', { keys: 40, updates: 2_000, functionMs: 0 }, writeSteadily],
   ['updates on a congested link', { keys: 1, updates: 3_000, functionMs: 0 }, writeDuringCongestion],
-])('a backlog of %s regains its rate once the other writer stops', { tags: 'long' }, (_, backlog, contend) =>
+])('a backlog of %s regains its rate once the other writer stops', (_, backlog, contend) =>
   play(async (s, store) => {
     const uncontendedMs = await timeBacklog(s, store, backlog);
     const [secondHalfMs, stoppedAtMs] = await Promise.all([
@@ -92,7 +92,7 @@ it.each([
   }),
 );
 
-it('a burst after the conflicts have ended takes no more round trips than before them', { tags: 'long' }, () =>
+it('a burst after the conflicts have ended takes no more round trips than before them', () =>
   play(async (s, store) => {
     const burst = () => timeBacklog(s, store, { keys: 20, updates: 120, functionMs: 0 });
     const before = await s.countRoundTrips(burst);
@@ -100,5 +100,4 @@ it('a burst after the conflicts have ended takes no more round trips than before
     await Promise.all([timeBacklog(s, store, { keys: 1, updates: 4, functionMs: 0 }), writeSteadily(s)]);
     await s.sleep(COOLDOWN_MS);
     s.between('the round trips', await s.countRoundTrips(burst), 1, before);
-  }),
-);
+  }));

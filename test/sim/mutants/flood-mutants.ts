@@ -8,7 +8,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'server/sharing/request-window.ts',
     find: 'this.#inFlight < this.#size',
     replace: 'true',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'window-never-grows',
@@ -16,7 +16,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'server/sharing/request-window.ts',
     find: '+ (this.#measuredRequests / this.#measuredMs) * windowWorkMs',
     replace: '',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'window-outlasts-outage',
@@ -63,7 +63,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'raft/election.ts',
     find: '+ graceTicks',
     replace: '',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'lagging-leader-steps-down',
@@ -71,7 +71,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'raft/raft.ts',
     find: '+ graceTicks',
     replace: '',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'grace-delays-fast-failover',
@@ -79,7 +79,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'raft/election.ts',
     find: 'core.leader === NO_NODE ? 0 : core.graceTicks',
     replace: 'core.graceTicks',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'lag-never-ends',
@@ -87,7 +87,7 @@ export const floodMutants: readonly Mutant[] = [
     file: 'server/diagnostics/stall-detector.ts',
     find: 'LAGGING_MS = 3000',
     replace: 'LAGGING_MS = Infinity',
-    test: 'test/sim/floods.test.ts',
+    test: 'test/sim/floods.gate.test.ts',
   },
   {
     name: 'probes-ignore-slow-handshakes',

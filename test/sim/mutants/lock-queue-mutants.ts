@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-const test = 'test/sim/applications/lock-queue.test.ts';
+const test = 'test/sim/applications/lock-queue.gate.test.ts';
 
 /** Bugs in the lock queues. None breaks mutual exclusion; they cost order or time. */
 export const lockQueueMutants: readonly Mutant[] = [

@@ -60,6 +60,6 @@ export const programMutants: readonly Mutant[] = [
     file: 'client/nodes/failover.ts',
     find: 'if (nowMs > call.deadlineMs)',
     replace: '',
-    test: 'test/sim/applications/overload.test.ts',
+    test: 'test/sim/applications/overload.gate.test.ts',
   },
 ];

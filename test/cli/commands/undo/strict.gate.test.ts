@@ -57,7 +57,7 @@ async function mistakeAfterCheckout() {
 
 const runPrinted = (command: string) => runCommandInProcess(command.split(' ').slice(1));
 
-describe('an undo that reaches outside --prefix', { tags: 'long' }, () => {
+describe('an undo that reaches outside --prefix', () => {
   it('is refused by --strict, until the selection is narrowed', async () => {
     const { undo, state } = await mistakeAfterCheckout();
     for (const args of [[], ['--apply'], ['--apply', '--force'], ['--apply', '--json']]) {
@@ -101,7 +101,7 @@ describe('an undo that reaches outside --prefix', { tags: 'long' }, () => {
   });
 });
 
-describe('a conflict', { tags: 'long' }, () => {
+describe('a conflict', () => {
   it('fails the printed commands, but not a command without --strict', async () => {
     const { stock, undo } = await mistakeAfterCheckout();
     const { rerunCommand, revertCommand } = JSON.parse((await undo('--user', 'deploy', '--apply', '--json')).stdout);
