@@ -31,7 +31,15 @@ const SOURCES = [
   'tsconfig.types.json',
 ];
 /** The entry points. Other files are loaded only by these and by those in `adapters/`. */
-const ENTRIES = ['main.cjs', 'node-main.cjs', 'child-main.cjs', 'watchdog-main.cjs', 'library.js', 'library.cjs'];
+const ENTRIES = [
+  'main.js',
+  'cli-main.cjs',
+  'node-main.cjs',
+  'child-main.cjs',
+  'watchdog-main.cjs',
+  'library.js',
+  'library.cjs',
+];
 
 const isClean = process.argv.includes('--clean');
 const commit = readCommit();

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
 import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
 import { buildLessons, buildPage } from './page.js';
@@ -13,23 +13,18 @@ const [, , OUT] = process.argv;
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
 const { version, peerDependencies, exports } = manifest;
 
-/** Returns the files of these entry points, and all chunks that they can load. */
-function filesOf(names) {
-  const files = new Set(names.map((name) => `${OUT}/${name}.js`));
-  for (const file of files)
-    for (const { path, external } of metafile.outputs[file].imports) if (!external) files.add(path);
-  return files;
-}
-
 /**
- * Writes a `.cjs` file next to each of `files`, for the command, and for loaders that cannot `require` an ES
+ * Writes a `.cjs` file next to each of `entries` and each chunk that they load, for loaders that cannot `require` an ES
  * module, such as Jest. Node.js and bundlers get the ES modules for `require` too (the conditions `module-sync` and
  * `module` in package.json), so that an application has one copy of each class.
  *
  * esbuild splits only ES modules into chunks. Converting those one by one keeps the entries sharing their classes, and
  * the server unloaded until it is needed.
  */
-async function convertToCommonJs(files) {
+async function convertToCommonJs(entries) {
+  const files = new Set(entries);
+  for (const file of files)
+    for (const { path, external } of metafile.outputs[file].imports) if (!external) files.add(path);
   const keepImports = ({ kind, path }) =>
     kind === 'entry-point' ? undefined : { path: path.replace(/^(\..*)\.js$/, '$1.cjs'), external: true };
   await build({
@@ -85,11 +80,7 @@ const { metafile } = await build({
     ...Object.fromEntries(adapters.map((name) => [name, `build/${name}.js`])),
   },
 });
-await convertToCommonJs(filesOf(['main', 'library', ...adapters]));
-// The command runs only as CommonJS, which loads faster.
-const libraryFiles = filesOf(['library', ...adapters]);
-for (const file of filesOf(['main']))
-  if (!libraryFiles.has(file)) for (const each of [file, `${file}.map`]) rmSync(each);
+await convertToCommonJs(['library', ...adapters].map((name) => `${OUT}/${name}.js`));
 const commonJs = {
   ...options,
   splitting: false,
@@ -97,6 +88,8 @@ const commonJs = {
   // Modules are strict. `Buffer` is an accessor of the global object, which V8 would call at each use.
   banner: { js: "'use strict'; const { Buffer } = globalThis;" },
   define: { ...options.define, 'import.meta.url': '__filename', 'import.meta.dirname': '__dirname' },
+  // `import()` would start the ES module loader, which these programs do not otherwise need.
+  supported: { 'dynamic-import': false },
 };
 // A node runs from a single file, which `require` loads faster than `import`. esbuild wraps every module that is
 // reached through `import()` in a function, so its constants and classes become variables that V8 must load and check
@@ -109,19 +102,19 @@ const node = await build({
   },
   outdir: undefined,
   outfile: `${OUT}/node.cjs`,
-  // `import()` would start the ES module loader, which a node does not otherwise need.
-  supported: { 'dynamic-import': false },
 });
 escapeNonAscii(`${OUT}/node.cjs`);
 const launchers = await build({
   ...commonJs,
   outExtension: { '.js': '.cjs' },
   entryPoints: {
+    'cli-main': 'build/cli/cli-main.js',
     'node-main': 'build/cli/node-main.js',
     'child-main': 'build/library/child-main.js',
     'watchdog-main': 'build/cli/processes/watchdog-main.js',
   },
 });
+escapeNonAscii(`${OUT}/cli-main.cjs`);
 const pages = [await buildPage(`${OUT}/page.html`), await buildLessons(`${OUT}/learn.html`)];
 
 const programs = [metafile, node.metafile, launchers.metafile].map(({ inputs }) => Object.keys(inputs));
@@ -130,4 +123,4 @@ writeFileSync(`${OUT}/licenses.txt`, licensesOf(packages));
 writeFileSync(`${OUT}/sbom.cdx.json`, `${JSON.stringify(sbomOf(manifest, packages), null, 2)}\n`);
 
 // The man page is generated from the CLI itself.
-writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.cjs`, 'man']));
+writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.js`, 'man']));

@@ -23,7 +23,7 @@ const EVALUATE = `
   for (const { path, uses } of JSON.parse(readFileSync(0, 'utf8'))) {
     const evaluate = path.endsWith('.cjs')
       ? new Function('require', 'module', '__filename', '__dirname',
-          readFileSync(path, 'utf8') + '\\nreturn (code) => eval(code);')(createRequire(path), {}, path, dirname(path))
+          readFileSync(path, 'utf8').replace(/^runProcess/m, 'void ') + '\\nreturn (code) => eval(code);')(createRequire(path), {}, path, dirname(path))
       : (code) => eval(code.replace(/(?<=import\\(")[^"]+/, (name) => new URL(name, pathToFileURL(path))));
     for (const use of uses) if ((await evaluate('(async () => ' + use + ')()')) === undefined) console.log(path, use);
   }`;
@@ -56,7 +56,8 @@ function usesIn(path: string): string[] {
 describe('every lazy import provides the names that its importer uses', () => {
   it.each([
     ['the ES modules', /\.js$/],
-    ['the CommonJS library', /(?<!^node)\.cjs$/],
+    ['the CommonJS library', /(?<!^node|^cli-main)\.cjs$/],
+    ['the single file of raftkv cli', /^cli-main\.cjs$/],
     ["a node's single file", /^node\.cjs$/],
   ])('in %s', (_, pattern) => {
     const importers = files

@@ -25,21 +25,13 @@ import { addUndoCommand } from './definitions/undo.ts';
 import { addUpgradeCommands } from './definitions/upgrade.ts';
 import { addUsageCommands } from './definitions/usage.ts';
 import { groupCommands } from './help/groups.ts';
-import { newProgram, runCommandLine } from './run.ts';
+import { newProgram } from './run.ts';
 import type { Command } from './terminal/command.ts';
-import { setProcessInvocation } from './terminal/invocation.ts';
-import { watchLauncher } from './terminal/signals.ts';
 
 /**
  * Registers the commands. Their options and help texts are in `definitions/`, which is also the source of the shell
  * completions and the man page. Their implementations are in `commands/`, and are loaded only when they run.
  */
-
-/** Runs the command line of this process. Returns what `runCommandLine` does. */
-export function runProgram(args: readonly string[]): Promise<number | null> {
-  watchLauncher();
-  return runCommandLine(createProgram(), args, setProcessInvocation);
-}
 
 /** Creates the `raftkv` command with all of its subcommands. */
 export function createProgram(): Command {

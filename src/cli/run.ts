@@ -8,8 +8,9 @@ import { thisPlatform } from '../base/platform.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command, printWarning } from './terminal/command.ts';
-import type { Invocation } from './terminal/invocation.ts';
+import { type Invocation, setProcessInvocation } from './terminal/invocation.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError, UsageError } from './terminal/output.ts';
+import { watchLauncher } from './terminal/signals.ts';
 
 /** Sets up the root command, runs a command line, and maps errors to exit codes. */
 
@@ -64,6 +65,12 @@ export async function runCommandLine(
     printError([description, ...notes].join('\n'));
     return exitCodeOf(error, invocation.hasDetailedExitCodes);
   }
+}
+
+/** Like `runCommandLine`, for the command that owns this process and its signals. */
+export function runAsProcess(program: Command, args: readonly string[]): Promise<number | null> {
+  watchLauncher();
+  return runCommandLine(program, args, setProcessInvocation);
 }
 
 function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {

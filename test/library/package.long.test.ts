@@ -108,9 +108,9 @@ it('compiles and passes the strict TypeScript tests of a dependent project', asy
 it('is rebuilt only when the source changes, so that running nodes keep their files', async () => {
   const build = () => run(process.execPath, ['scripts/build.js'], { cwd: root });
   await build();
-  const { ino } = statSync(join(root, 'dist/main.cjs'));
+  const { ino } = statSync(join(root, 'dist/main.js'));
   await build();
-  expect(statSync(join(root, 'dist/main.cjs')).ino).toBe(ino);
+  expect(statSync(join(root, 'dist/main.js')).ino).toBe(ino);
 });
 
 it('has no source maps, and still names functions in stack traces with --enable-source-maps', async () => {
