@@ -159,7 +159,8 @@ describe('.ci/run', () => {
 
   it('fails if a test run fails without a failed test', () => {
     const { status, stdout } = run({ npm: `${STUBS.npm}; [ "$1" != test ]` });
-    expect(stdout).toMatch(/ passed, 1 failed\n$/);
+    // `npm test` runs on two versions.
+    expect(stdout).toMatch(/ passed, 2 failed\n$/);
     expect(status).toBe(1);
   });
 });
@@ -212,7 +213,7 @@ describe("CI's reporter", () => {
     console.warn('skipped: no tool on this machine');
     it('passes', () => {});
     it('fails', () => expect(1).toBe(2));
-    it('is long', () => {});
+    it('is long', { tags: 'long' }, () => {});
     it('gives a note', ({ skip }) => skip('no network'));
     describe.skipIf(!hasTool)('the tool', () => {
       it('works', () => {});
