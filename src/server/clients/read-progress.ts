@@ -1,16 +1,16 @@
 import type { Socket } from 'node:net';
 import { thisPlatform } from '../../base/platform.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { AcceptBursts } from './accept-bursts.ts';
 import type { ArrivalBound } from './arrival-bound.ts';
 import { ArrivalEpochs } from './arrival-epochs.ts';
-import type { PortServices } from './connection-host.ts';
-import type { SocketReader } from './socket-reader.ts';
+import type { SocketReader, SocketServices } from './socket-reader.ts';
 
 /** A node that has just caught up may reject request IDs for twice this long. Shorter intervals cost idle CPU time. */
 const SAMPLE_INTERVAL_MS = 250;
 
-type Services = Pick<PortServices, 'clock' | 'replica' | 'memory' | 'limits'>;
+type Services = SocketServices & { readonly replica: Pick<Replica, 'view'> };
 
 interface DatedConnection {
   readonly socketReader: SocketReader;

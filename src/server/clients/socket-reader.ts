@@ -1,13 +1,19 @@
 import type { Socket } from 'node:net';
+import type { Clock } from '../../base/clock.ts';
+import type { ClientLimits } from '../sharing/limits.ts';
+import type { PortMemory } from '../sharing/memory.ts';
 import { ArrivalEpochs } from './arrival-epochs.ts';
-import type { PortServices } from './connection-host.ts';
 
-/** One poll reads a socket until it is empty, or has given about 2 MiB. A poll that gets less than this has emptied it. */
+/** Node.js reads up to about 2 MiB from a socket per poll, so a poll that gets less than this has emptied it. */
 const FULL_POLL_BYTES_MIN = 256 * 1024;
 /** Added to the size of each chunk, for its `Buffer` object in memory and its TLS framing in the socket. */
 const CHUNK_OVERHEAD_BYTES = 256;
 
-type Services = Pick<PortServices, 'clock' | 'memory' | 'limits'>;
+export interface SocketServices {
+  readonly clock: Clock;
+  readonly memory: PortMemory;
+  readonly limits: ClientLimits;
+}
 
 /** An attempt to empty the socket, which would show that all further bytes arrive in `epoch` or later. */
 interface Sweep {
@@ -18,15 +24,15 @@ interface Sweep {
 }
 
 /**
- * Passes a socket's bytes to its connection, and dates them (`read-progress.ts`). The socket of a deep pipeline is never
- * empty by itself, so a *sweep* reads it even while the connection is paused, and holds the chunks until it resumes.
+ * Passes a socket's bytes to its connection, and dates them (`read-progress.ts`). The socket of a deep pipeline is
+ * never empty, so a *sweep* reads it even while the connection is paused, and holds the chunks until it resumes.
  */
 export class SocketReader {
   /** By byte offset. */
   readonly epochs = new ArrivalEpochs();
   heldBytes = 0;
   readonly #socket: Socket;
-  readonly #services: Services;
+  readonly #services: SocketServices;
   readonly #onData: (chunk: Buffer) => void;
   readonly #onEnd: () => void;
   /** Null stands for the end of the input. */
@@ -36,7 +42,7 @@ export class SocketReader {
   #isSocketPaused = false;
   #sweep: Sweep | null = null;
 
-  constructor(socket: Socket, services: Services, onData: (chunk: Buffer) => void, onEnd: () => void) {
+  constructor(socket: Socket, services: SocketServices, onData: (chunk: Buffer) => void, onEnd: () => void) {
     this.#socket = socket;
     this.#services = services;
     this.#onData = onData;
