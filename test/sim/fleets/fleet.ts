@@ -1,14 +1,20 @@
 /** Generates a fleet: clients of several kinds and releases that take one lock over and over, and their nodes. */
 import { z } from 'zod';
 import { Random } from '../../support/random.ts';
+import { releasesFrom, type Version } from '../../support/releases.ts';
+
+const versionsFrom = (first: Version) => releasesFrom(first).map(({ version }) => version);
 
 /** Stands for the build under test, among the versions of releases. */
 export const CANDIDATE = 'candidate';
 /** The last release whose nodes have no lock queues, and whose clients take tickets. */
 export const TICKET_RELEASE = '1.0.0-rc.1';
 export const QUEUE_RELEASE = '1.0.0-rc.2';
-export const NODE_RELEASES = [TICKET_RELEASE, QUEUE_RELEASE, CANDIDATE] as const;
-export const CLIENT_RELEASES = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', ...NODE_RELEASES] as const;
+export const STABLE_RELEASES = versionsFrom('1.0.0');
+export const NODE_RELEASES = [...versionsFrom(TICKET_RELEASE), CANDIDATE] as const;
+export const CLIENT_RELEASES = [...versionsFrom('0.3.0'), CANDIDATE] as const;
+/** `withStableReleases` adds the others. */
+const BASE_CLIENT_RELEASES = CLIENT_RELEASES.filter((name) => name === CANDIDATE || !STABLE_RELEASES.includes(name));
 
 /** `members.ts` has the requests. */
 const POLLS = ['add', 'ms', 'ms with cas', 'mg', 'ma', 'transaction', 'check', 'tryLock'] as const;
@@ -40,6 +46,8 @@ export const fleetSchema = z.strictObject({
   distantNodeMs: z.number(),
   /** When the nodes restart with the candidate, one after another. */
   upgradeAtMs: z.number().nullable(),
+  /** How long after the upgrade the nodes restart with their first releases. The cluster keeps its level. */
+  rollbackAfterMs: z.number().optional(),
   members: z.array(memberSchema),
   /** Tickets that have no owner, as after a crash. Only saved fleets have them. */
   abandonedTickets: z.int().optional(),
@@ -50,8 +58,12 @@ export type Member = z.infer<typeof memberSchema>;
 
 /** Uniform over the orders of magnitude, and rounded to two digits. */
 const scale = (random: Random, min: number, max: number) => Number((min * (max / min) ** random.next()).toPrecision(2));
+const delayMsOf = (random: Random) => Math.round(random.between(0, 5_000));
 
-export function fleetOf(seed: number): Fleet {
+/** Each step has its own random stream, so that a new release changes nothing else about a seed's fleet. */
+export const fleetOf = (seed: number): Fleet => withRollback(withStableReleases(baseFleetOf(seed)));
+
+function baseFleetOf(seed: number): Fleet {
   const random = new Random(seed, 60);
   const older = random.pick([TICKET_RELEASE, TICKET_RELEASE, QUEUE_RELEASE] as const);
   const upgradedShare = random.pick([1, 1, 1, 1, 0, 0, 0.5]);
@@ -80,26 +92,51 @@ export function fleetOf(seed: number): Fleet {
         hasJitter: random.chance(0.5),
         ...where,
       };
-    const release = random.pick([CANDIDATE, CANDIDATE, TICKET_RELEASE, random.pick(CLIENT_RELEASES)] as const);
+    const release = random.pick([CANDIDATE, CANDIDATE, TICKET_RELEASE, random.pick(BASE_CLIENT_RELEASES)] as const);
     return { kind: 'library', release, ...where };
   });
   return {
     seed,
     nodes,
     distantNodeMs: random.chance(0.3) ? scale(random, 10, 120) : 0,
-    upgradeAtMs: upgradedShare < 1 && random.chance(0.3) ? Math.round(random.between(0, 5_000)) : null,
+    upgradeAtMs: upgradedShare < 1 && random.chance(0.3) ? delayMsOf(random) : null,
     members,
   };
 }
 
-export function formatFleet({ nodes, distantNodeMs, upgradeAtMs, members }: Fleet): string {
+/** Replaces the candidate in some clients, and in some clusters that have no older node. */
+function withStableReleases(fleet: Fleet): Fleet {
+  const random = new Random(fleet.seed, 58);
+  const members = fleet.members.map((member) =>
+    member.kind === 'library' && member.release === CANDIDATE && random.chance(0.25)
+      ? { ...member, release: random.pick(STABLE_RELEASES) }
+      : member,
+  );
+  if (fleet.nodes.some((node) => node !== CANDIDATE) || random.chance(0.7)) return { ...fleet, members };
+  const stable = random.pick(STABLE_RELEASES);
+  const upgradedShare = random.pick([0, 0.5]);
+  const nodes = fleet.nodes.map(() => (random.chance(upgradedShare) ? CANDIDATE : stable));
+  return { ...fleet, members, nodes, upgradeAtMs: random.chance(0.3) ? delayMsOf(random) : null };
+}
+
+function withRollback(fleet: Fleet): Fleet {
+  const random = new Random(fleet.seed, 57);
+  const endsUpgraded = fleet.upgradeAtMs !== null || fleet.nodes.every((node) => node === CANDIDATE);
+  if (endsUpgraded || random.chance(0.6)) return fleet;
+  return { ...fleet, upgradeAtMs: 0, rollbackAfterMs: delayMsOf(random) };
+}
+
+export function formatFleet({ nodes, distantNodeMs, upgradeAtMs, rollbackAfterMs, members }: Fleet): string {
   const distance = distantNodeMs > 0 ? `; node 3 is ${distantNodeMs} ms from the others` : '';
   const upgrade = upgradeAtMs === null ? '' : `; upgraded from ${upgradeAtMs} ms on`;
+  const rollback = rollbackAfterMs === undefined ? '' : `; rolled back ${rollbackAfterMs} ms after the upgrade`;
   const lines = members.map(
     (member, index) =>
       `client ${index + 1}: ${describeKind(member)}, ${member.roundTripMs} ms from node ${member.node}, holds for ${member.holdMs} ms${describePause(member)}`,
   );
-  return [`nodes: ${nodes.join(', ')}${distance}${upgrade}`, ...lines].map((line) => `// ${line}`).join('\n');
+  return [`nodes: ${nodes.join(', ')}${distance}${upgrade}${rollback}`, ...lines]
+    .map((line) => `// ${line}`)
+    .join('\n');
 }
 
 const describePause = ({ pauseMs }: Member) => (pauseMs > 0 ? `, pauses for ${pauseMs} ms` : '');

@@ -1,5 +1,5 @@
 /** Which members of a fleet the manual promises turns to, and how soon (docs/reference/older-releases.md, Locks). */
-import { CANDIDATE, type Fleet, type Member, QUEUE_RELEASE, TICKET_RELEASE } from './fleet.ts';
+import { CANDIDATE, type Fleet, type Member, QUEUE_RELEASE, STABLE_RELEASES, TICKET_RELEASE } from './fleet.ts';
 
 /** How long a client may wait beyond the time that the other clients need for their turns. */
 const STARVATION_MS = 10_000;
@@ -17,7 +17,7 @@ const COMMIT_MS = 5;
 export interface Party {
   /** Their positions in the fleet. */
   readonly indexes: readonly number[];
-  /** False if released code has a say in their turns. They are then owed only what they had before the upgrade. */
+  /** False if code from before 1.0.0 has a say in their turns. They are then owed only what they had before the upgrade. */
   readonly isUnconditional: boolean;
 }
 
@@ -29,8 +29,9 @@ export function waitMsMaxOf(fleet: Fleet): number {
 /** Each waiting client is a party. Clients that poll are one together, because nothing decides which of them wins. */
 export function partiesOf(fleet: Fleet): Party[] {
   const { members } = fleet;
-  const nodes = fleet.upgradeAtMs === null ? fleet.nodes : fleet.nodes.map(() => CANDIDATE);
-  const isUpgraded = nodes.every((node) => node === CANDIDATE);
+  const staysUpgraded = fleet.upgradeAtMs !== null && fleet.rollbackAfterMs === undefined;
+  const nodes = staysUpgraded ? fleet.nodes.map(() => CANDIDATE) : fleet.nodes;
+  const isUpgraded = nodes.every(isStable);
   const partyOf = (some: readonly Member[], isUnconditional: boolean) => ({
     indexes: some.map((member) => members.indexOf(member)),
     isUnconditional,
@@ -60,17 +61,17 @@ export function partiesOf(fleet: Fleet): Party[] {
     // Only a queue leaves the lock free for clients that poll, and those with tickets would be quicker to take it.
     const queuers = members.filter((member) => canQueue(member) && !mayHang(member));
     const servesPollers = pollers.length > 0 && queuers.length > 1 && !members.some(takesTickets);
-    // Released code has no say if no other such client can skip its ticket, and it needs no extra time.
+    // Older code has no say if no other such client can skip its ticket, and it needs no extra time.
     const isOnlyOlder = (member: Member) =>
       members.filter(takesTickets).length === 1 && reactionMsOf(member) < OLDEST_SKIP_MS / 2;
     const parties = waiters.map((member) => partyOf([member], canQueue(member) || isOnlyOlder(member)));
     return servesPollers ? [...parties, partyOf(pollers, true)] : parties;
   }
   // On older nodes, these clients take a free lock whoever has a ticket, or can block the head of the queue.
-  if (members.some((member) => canQueue(member) && releaseOf(member) !== CANDIDATE)) return [];
+  if (members.some((member) => canQueue(member) && !isStable(releaseOf(member)))) return [];
   const isTicketCluster = nodes.every((node) => node === TICKET_RELEASE);
   return waiters
-    .filter((member) => isTicketCluster || releaseOf(member) === CANDIDATE)
+    .filter((member) => isTicketCluster || isStable(releaseOf(member)))
     .map((member) => partyOf([member], false));
 }
 
@@ -81,12 +82,20 @@ export function beforeUpgrade(fleet: Fleet): Fleet {
     const place = { node, roundTripMs, holdMs, pauseMs, startMs };
     return canQueue(member) ? { kind: 'library', release: TICKET_RELEASE, ...place } : member;
   });
-  return { ...fleet, nodes: fleet.nodes.map(() => TICKET_RELEASE), upgradeAtMs: null, members };
+  return {
+    ...fleet,
+    nodes: fleet.nodes.map(() => TICKET_RELEASE),
+    upgradeAtMs: null,
+    rollbackAfterMs: undefined,
+    members,
+  };
 }
 
 const releaseOf = (member: Member) => (member.kind === 'library' ? member.release : null);
+/** The manual makes the same promises for every stable release as for the candidate. */
+const isStable = (release: string | null) => [CANDIDATE, ...STABLE_RELEASES].some((name) => name === release);
 const canQueue = (member: Member) =>
-  member.kind === 'waiting add' || releaseOf(member) === CANDIDATE || releaseOf(member) === QUEUE_RELEASE;
+  member.kind === 'waiting add' || isStable(releaseOf(member)) || releaseOf(member) === QUEUE_RELEASE;
 const takesTickets = (member: Member) => member.kind === 'library' && !canQueue(member);
 
 /** From the member to the leader, with a commit. The leadership may move to the distant node. */

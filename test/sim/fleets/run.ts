@@ -28,8 +28,10 @@ import { beforeUpgrade, type Party, partiesOf, waitMsMaxOf } from './promise.ts'
 const TURNS_WANTED = 5;
 /** Gives up a run that is slow to simulate. */
 const EVENTS_MAX = 1_000_000;
-/** The time for one node's restart in an upgrade. */
+/** The time for one node's restart in an upgrade or a rollback. */
 const RESTART_MS = 2_000;
+/** Longer than any run, because an older release cannot start once the cluster has raised its level. */
+const ROLLBACK_WINDOW_MS = 86_400_000;
 
 /** `paths` are the bundles of `CLIENT_RELEASES`, and then of `NODE_RELEASES`. */
 export function loadFleets(paths: readonly string[], onTrace: ((line: string) => void) | null = null) {
@@ -82,7 +84,8 @@ class FleetRun {
     this.#fleet = fleet;
     this.#builds = builds;
     this.#onTrace = onTrace;
-    this.#cluster = new Cluster(world, fleet.seed, { hasLogins: false });
+    const levelDelay = fleet.rollbackAfterMs === undefined ? {} : { levelDelayMs: ROLLBACK_WINDOW_MS };
+    this.#cluster = new Cluster(world, fleet.seed, { hasLogins: false, ...levelDelay });
   }
 
   /** Returns the party that starves, if there is one. */
@@ -91,7 +94,8 @@ class FleetRun {
     const nodes = this.#startNodes();
     for (const member of fleet.members) this.#startMember(member, nodes[member.node - 1] as SimNode);
     const lastStartMs = world.nowMs + Math.max(...fleet.members.map(({ startMs }) => startMs));
-    if (fleet.upgradeAtMs !== null) this.#upgrade(nodes, fleet.upgradeAtMs);
+    if (fleet.upgradeAtMs !== null) this.#restart(nodes, fleet.upgradeAtMs, [CANDIDATE, CANDIDATE, CANDIDATE]);
+    if (fleet.rollbackAfterMs !== undefined) this.#restart(nodes, fleet.rollbackAfterMs, fleet.nodes);
     world.run(Math.max(lastStartMs, world.nowMs), () => false);
     const sinceMs = world.nowMs;
     this.#turns.length = 0;
@@ -129,10 +133,10 @@ class FleetRun {
     return [first, second, third];
   }
 
-  #upgrade(nodes: readonly SimNode[], atMs: number): void {
-    this.#world.run(this.#world.nowMs + atMs, () => false);
+  #restart(nodes: readonly SimNode[], delayMs: number, releases: Fleet['nodes']): void {
+    this.#world.run(this.#world.nowMs + delayMs, () => false);
     for (const node of nodes.toReversed()) {
-      node.binary = this.#builds.binary(CANDIDATE);
+      node.binary = this.#builds.binary(releases[nodes.indexOf(node)] ?? CANDIDATE);
       node.stop(() => {});
       this.#world.run(this.#world.nowMs + RESTART_MS, () => false);
     }
