@@ -125,8 +125,9 @@ async function untilAllAdvance(names: readonly string[], phase: string): Promise
   const hasOldLeader = !upgraded.has(await cluster.leader());
   try {
     for (const [name, turns] of before) {
-      // On older nodes, the released client wins against polling only by luck. After a rollback, both can be behind
-      // tickets that the last leader has left, which they skip only if the lock stays free for a while.
+      // On older nodes, the released client wins against polling only by luck. The rest after a rollback avoids a
+      // known bug of the current nodes: a leader that stops can leave its ticket barrier up. An older leader never
+      // removes those tickets, and both libraries skip them only if the lock stays free for at least 100 ms.
       const needsRest = name === 'releasedNode' || (name === 'node' && phase.startsWith('rollback'));
       if (hasOldLeader && needsRest) writeFileSync(restFile(), '');
       await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
