@@ -118,7 +118,8 @@ export const REQUEST_ID_REUSED = errorReply({
 });
 export const REQUEST_DELAYED = errorReply({
   status: 503,
-  error: 'this copy changed nothing: the node held it for too long, or has only just caught up',
+  error:
+    'this copy changed nothing: it arrived too slowly, the node held it for too long, or the node has only just caught up',
   remedy: 'Retry with the same requestId, but only within ten minutes of the first copy, which may have taken effect.',
   reason: 'REQUEST_DELAYED',
 });

@@ -14,10 +14,10 @@ type Query = ReadonlyMap<string, string>;
  */
 const PLACEHOLDER_PATTERNS: readonly RegExp[] = [
   // A missing value.
-  /^["'(<]?(undefined|undef|null|none|\s*)["')>]?$/i,
-  /^(nil|NaN|(%!\w\()?<nil>\)?|0{8}(-0{4}){3}-0{12})$/,
+  /^["'(<]?(undefined|undef|null|none)["')>]?$/i,
+  /^(|""|''|nil|NaN|(%!\w\()?<nil>\)?|0{8}(-0{4}){3}-0{12})$/,
   // A variable or template that was not expanded. A UUID in braces is a valid ID.
-  /^["']?(\$[a-z_][a-z_:]*\d?|[$#]\{.*\}|\$\([a-z].*\)|`[a-z].*`|\{\{.*\}\})["']?$/i,
+  /^["']?(\$[1-9]|\$[a-z_][a-z_:]*\d?|[$#]\{.*\}|\$\([a-z].*\)|`[a-z].*`|\{\{.*\}\})["']?$/i,
   /^(\{[a-z_.]*(\d?\(\))?\}|<[a-z_ -]+>|%[a-z_]+%|%[sdv])$/i,
   // An object or function instead of its result.
   /^(\[object \w+\]$|<(built-in )?function |function \w*\()/,
@@ -33,7 +33,7 @@ const BAD_LENGTH = badRequestReply(
 /** Returns the response that rejects an ID, or null if it is valid. */
 export function rejectionOfRequestId(id: string, query: Query): Buffer | null {
   if (id === '' || id.length > REQUEST_ID_BYTES_MAX) return BAD_LENGTH;
-  if (PLACEHOLDER_PATTERNS.some((pattern) => pattern.test(id))) {
+  if (PLACEHOLDER_PATTERNS.some((pattern) => pattern.test(id.trim()))) {
     const error = `the requestId ${previewValue(id)} comes from a variable that was not set or not expanded`;
     return badRequestReply(`${error}; nothing was changed`, NEW_ID_REMEDY);
   }

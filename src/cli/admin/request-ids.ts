@@ -4,7 +4,7 @@ import { readStats, type TextConnection } from './text-connection.ts';
 
 /** Returns undefined for a node before version 1.2.0. */
 export async function readRequestIds(server: TextConnection): Promise<RequestIdsSummary | undefined> {
-  const stats = await readStats(server, 'stats raftkv');
+  const stats = await readStats(server, 'stats request_ids');
   if (!stats.has('request_ids')) return undefined;
   const stat = (name: string) => Number(stats.get(name));
   return { count: stat('request_ids'), bytes: stat('request_ids_bytes'), usage: stat('request_ids_usage_ratio') };
@@ -14,7 +14,5 @@ export async function readRequestIds(server: TextConnection): Promise<RequestIds
 export function describeRequestIds(summary: RequestIdsSummary | undefined): string[] {
   if (!summary?.count) return [];
   const size = `${formatCountWithNoun(summary.count, 'record')}, using ${bytesText(summary.bytes)}`;
-  return [
-    `Request IDs: ${size}. The busiest user has filled ${percentText(Math.min(1, summary.usage), 1)} of its space.`,
-  ];
+  return [`Request IDs: ${size} (${percentText(Math.min(1, summary.usage), 1)} of the busiest user's limit).`];
 }

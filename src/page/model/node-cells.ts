@@ -100,7 +100,7 @@ export const COLUMNS: readonly Column[] = [
 
 function describeRequestIds(requestIds: NodeSample['requestIds']): string {
   if (!requestIds?.count) return '';
-  return `, ${formatCountWithNoun(requestIds.count, 'request ID')} (${percentText(Math.min(1, requestIds.usage), 1)} full)`;
+  return `, ${formatCountWithNoun(requestIds.count, 'request ID')} at ${percentText(Math.min(1, requestIds.usage), 1)} of their limit`;
 }
 
 /**

@@ -103,6 +103,8 @@ export function statsReply(subject: string, sources: StatsSources, user: User | 
       return connectionStats(sources);
     case 'raftkv':
       return raftStats(sources);
+    case 'request_ids':
+      return requestIdStats(sources);
     case 'quotas':
       return quotaStats(sources, user);
     case 'reset':
@@ -193,20 +195,20 @@ function generalStats({
 }
 
 /** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
-function raftStats({ version, cluster, files, replica, storeBytesMax }: StatsSources): Stat[] {
+function raftStats({ version, cluster, files, replica }: StatsSources): Stat[] {
   const paths = { data_directory: files?.directory, config_file: files?.config };
   const identity = Object.entries({ cluster, ...paths, deployed: files?.isDeployed ? 'yes' : undefined }).flatMap(
     ([name, value]): Stat[] => (value === undefined ? [] : [[name, encodeURI(value)]]),
   );
-  const requestIds = replica.view.requestRecords.summary(storeBytesMax);
+  return [['raftkv_version', version], ['role', replica.status().role], ...numericRaftStats(replica), ...identity];
+}
+
+function requestIdStats({ replica, storeBytesMax }: StatsSources): Stat[] {
+  const { count, bytes, usage } = replica.view.requestRecords.summary(storeBytesMax);
   return [
-    ['raftkv_version', version],
-    ['role', replica.status().role],
-    ...numericRaftStats(replica),
-    ['request_ids', requestIds.count],
-    ['request_ids_bytes', requestIds.bytes],
-    ['request_ids_usage_ratio', requestIds.usage.toFixed(6)],
-    ...identity,
+    ['request_ids', count],
+    ['request_ids_bytes', bytes],
+    ['request_ids_usage_ratio', usage.toFixed(6)],
   ];
 }
 

@@ -17,7 +17,10 @@ describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) 
     const { send, pass, addNode } = await serve();
     const identity = transport === 'TLS' ? await (await newAuthority()).node(1) : null;
     const tls = identity && ({ identity, clientCertificates: 'none' } as const);
-    const { server, port, hasWaiters } = await addNode({ tls, limits: { shutdownGraceMs: 0, loginMsMax: Infinity, ...limits } });
+    const { server, port, hasWaiters } = await addNode({
+      tls,
+      limits: { shutdownGraceMs: 0, loginMsMax: Infinity, ...limits },
+    });
     const client = identity
       ? new TextClient(connect({ host: '127.0.0.1', port, ca: identity.ca }))
       : await newClient(port);

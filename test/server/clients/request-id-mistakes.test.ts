@@ -10,6 +10,7 @@ const countWith = (fields: object) => ({ body: JSON.stringify({ ...fields, ...JS
 it.each([
   ...['undefined', 'null', 'NULL', 'None', 'nil', '<nil>', '%!s(<nil>)', '(null)', 'NaN', ' ', '""'],
   ...['$id', `\${id}`, '$REQUEST_ID', '$(uuidgen)', '`uuidgen`', '{request_id}', '{uuid.uuid4()}', '{{id}}', '#{id}'],
+  ...['$1', 'undefined\n'],
   ...['%ID%', '%s', '<uuid>', '[object Promise]', '<function uuid4 at 0x7f>', UUID.replace(/\w/g, '0')],
 ])('rejects the request ID %j, which every write of a program would share', async (id) => {
   const { send, replica } = await serve();
@@ -88,6 +89,8 @@ it.each([1001, 5000])('names the limit to a transaction with %i operations', asy
   const { send } = await serve();
   const response = await send('POST /transactions', transactionOf(...keys.map((key) => ({ op: 'delete', key }))));
   expect(response).toMatchObject({ status: 400, body: expect.stringContaining('at most 1000') });
-  const written = (await newLibraryClient()).transact(async (transaction) => keys.map((key) => transaction.set(key, 'v')));
+  const written = (await newLibraryClient()).transact(async (transaction) =>
+    keys.map((key) => transaction.set(key, 'v')),
+  );
   await expect(written).rejects.toMatchObject({ reason: 'TOO_LARGE', remedy: expect.stringContaining('at most 1000') });
 });
