@@ -7,6 +7,7 @@ import { isSpawned, onParentExit, onSpawnerCommands } from '../../node/messages.
 import { isOutOfDescriptors } from '../../storage/disk/disk.ts';
 import { processExists } from '../../storage/lock/system.ts';
 import { SIGNAL_EXIT_CODE_BASE } from './exit-codes.ts';
+import { restoreBlockingOutput } from './standard-streams.ts';
 
 /**
  * Decides, for every command, what a signal, a closed terminal and an exited parent mean. Commands only say how they
@@ -180,6 +181,7 @@ export function terminate(signal: NodeJS.Signals): void {
   try {
     for (const cleanup of [...cleanups]) cleanup();
   } finally {
+    restoreBlockingOutput();
     process.removeAllListeners(signal);
     // A shell script stops on Ctrl-C only if its command died by the signal. PID 1 survives its own signal.
     // SIGQUIT would dump core.

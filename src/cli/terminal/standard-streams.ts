@@ -79,6 +79,16 @@ export function neverBlockOn(...names: StreamName[]): void {
   for (const name of names) Object.assign(process, { [neverBlocksMark(name)]: true });
 }
 
+/** Undoes `neverBlockOn` before the process dies by a signal. Node.js does so by itself only at an exit. */
+export function restoreBlockingOutput(): void {
+  for (const name of ['stdout', 'stderr'] as const) {
+    if (!(neverBlocksMark(name) in process)) continue;
+    // There is no public way to change the flag.
+    const { _handle } = process[name] as { readonly _handle?: { setBlocking?(isBlocking: boolean): void } | null };
+    _handle?.setBlocking?.(true);
+  }
+}
+
 /** Like Node.js, creates the stream at its first use. */
 function replaceStream(name: StreamName, fd: number, keepTerminals: () => void): void {
   const getUsual = Object.getOwnPropertyDescriptor(process, name)?.get?.bind(process);

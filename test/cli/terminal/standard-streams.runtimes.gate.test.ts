@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { ApplicationMachine } from '../../support/application-machine.ts';
 import { type Cluster, startCluster } from '../../support/cluster.ts';
@@ -51,6 +52,18 @@ kill -9 $pid; touch ran`,
       `{ echo get missing; echo set other 1; echo set piped 1; ${UNTIL_FOLLOWING}; } | ./check 2>&1 | cat`,
     );
     expect(machine.read('during')).toBe(machine.read('before'));
+  });
+
+  it('after an export to a socket has been terminated', async () => {
+    await machine.run('head -c 1000000 /dev/zero | raftkv cli set exported -');
+    // The reader of the socket is this process, which reads nothing while `spawnSync` runs.
+    machine.start(`flags() { grep flags /proc/$$/fdinfo/1 | cat >"$1"; }
+      flags before
+      raftkv export --config ${cluster.operatorFile} --prefix exported & pid=$!
+      until flags during; ! cmp -s before during; do sleep 0.05; done
+      kill $pid; wait $pid; flags after`);
+    spawnSync('sh', ['-c', 'until [ -s after ]; do sleep 0.05; done'], { cwd: machine.folder, timeout: 60_000 });
+    expect(machine.read('after')).toBe(machine.read('before'));
   });
 
   it("so that a waiter does not break the holder's output", async () => {
