@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts';
 
 /** These tests run chosen programs and scenes in the simulator, which few random seeds would. */
-const REGRESSIONS = 'test/sim/comparison/regressions.test.ts';
+const REGRESSIONS = 'test/sim/comparison/regressions.gate.test.ts';
 const OVERLOAD = 'test/sim/applications/overload.gate.test.ts';
 const RECOVERY = 'test/sim/applications/round-recovery.gate.test.ts';
 const SEND_TIME = 'test/client/nodes/send-time.test.ts';

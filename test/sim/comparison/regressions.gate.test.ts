@@ -1,4 +1,3 @@
-/** @module-tag long */
 import { expect, it } from 'vitest';
 import { outsideMicrotask } from '../seeds.ts';
 import { GENEROUS_EVENTS_MAX } from './compare.ts';
