@@ -11,7 +11,6 @@ const MODULES = {
 const BODY = `
 const fs = process.getBuiltinModule('node:fs');
 const net = process.getBuiltinModule('node:net');
-const { promisify } = process.getBuiltinModule('node:util');
 
 async function freePorts(count) {
   const servers = Array.from({ length: count }, () => net.createServer().listen(0, '127.0.0.1'));
@@ -42,8 +41,9 @@ async function useAdapters(client) {
   await driver.setItemRaw('a', new Uint8Array([104, 105]).buffer);
   await driver.setItemRaw('b', await new Response('from Node.js').arrayBuffer());
   const sessions = session.sessionStore(client);
-  await promisify(sessions.set).call(sessions, 'a', { cookie: {}, user: 'ada' });
-  const { user } = await promisify(sessions.get).call(sessions, 'a');
+  await sessions.set('a', { cookie: {}, user: 'ada' });
+  const { user } = await new Promise((resolve, reject) =>
+    sessions.get('a', (error, data) => (error ? reject(error) : resolve(data))));
   const { totalHits } = await rateLimit.rateLimitStore(client).increment(42);
   return [await cache.get('a'), await driver.getItem('a'), await driver.getItem('b'), user, totalHits];
 }
