@@ -82,7 +82,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     onAllDown() {
       if (stopping || existsSync(file)) return;
       logger.error({}, `${file} was moved or deleted, so no node can restart; exiting`);
-      process.exit(EXIT_FAILURE);
+      exitAfterOutput(EXIT_FAILURE);
     },
     onAllFailedToStart() {
       logger.error({}, 'no node can start; exiting');
@@ -103,7 +103,8 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     logger.info({ reason }, `stopping all nodes; ${onTerminal ? 'press Ctrl-C' : 'repeat the signal'} to kill them`);
     const clean = await spawner.stop();
     logger.info({}, clean ? 'all nodes stopped' : 'all nodes stopped, but not all of them cleanly');
-    process.exit(clean ? EXIT_OK : EXIT_FAILURE);
+    if (clean) process.exit(EXIT_OK);
+    exitAfterOutput(EXIT_FAILURE);
   };
   const reload = () => {
     reloadLogLevel(logger, options);
