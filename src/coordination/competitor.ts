@@ -1,6 +1,8 @@
 /**
  * Competes with other clients for one lock (docs/internals/design/locks.md): waits for a turn in the leader's queue,
- * and then adds the lock's item. Mutual exclusion rests only on that `add`. A client that cannot queue takes a ticket.
+ * and then adds the lock's item. Mutual exclusion rests only on that `add`.
+ *
+ * Whatever concerns nodes without queues is in `ticket-fallback.ts`.
  */
 
 import { unlessAborted } from '../base/abort.ts';
@@ -8,15 +10,13 @@ import { RaftkvError } from '../base/errors.ts';
 import { TURN_MS_MAX } from '../base/lock-id.ts';
 import type { Context } from './context.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
-import { TicketWait } from './ticket-wait.ts';
+import { TicketFallback } from './ticket-fallback.ts';
 import { isLockHeld, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
 
 /** The others wait at least this long for a client to use its turn. It covers a garbage collection. */
 const TURN_MS_MIN = 100;
-/** After this many lost turns, a client also takes a ticket, because an older leader lets ticket owners win. */
-const LOSSES_BEFORE_TICKET = 2;
 
-type WaitEnd = TurnWaitEnd | 'ticket';
+type WaitEnd = TurnWaitEnd | 'fallback';
 
 export interface Bid {
   /** The call on whose behalf the client competes. Replaced when the next call takes over. */
@@ -30,7 +30,7 @@ interface Place {
   readonly sinceMs: number;
   losses: number;
   wait?: TurnWait;
-  ticket?: TicketWait;
+  fallback?: TicketFallback;
   /** The end of either wait, until a call has acted on it. */
   waitEnd?: Promise<WaitEnd> | undefined;
 }
@@ -63,7 +63,7 @@ export class Competitor {
 
   leave(): void {
     this.#place?.wait?.stop();
-    this.#place?.ticket?.leave();
+    this.#place?.fallback?.leave();
     this.#place = null;
   }
 
@@ -104,12 +104,9 @@ export class Competitor {
     place.wait = wait;
     // The node tells from this order that the client has lost its turn.
     if (wait !== previous) previous?.stop();
-    const needsTicket = place.ticket || losses >= LOSSES_BEFORE_TICKET ? Promise.resolve() : wait.whenRefused;
-    const ticket = needsTicket.then(() => {
-      place.ticket ??= new TicketWait(this.#context, this.#key, turnMs);
-      return place.ticket.next();
-    });
-    return Promise.race([wait.next(), ticket]);
+    place.fallback ??= new TicketFallback(this.#context, this.#key);
+    const fallback = place.fallback.next(wait, losses, turnMs);
+    return Promise.race([wait.next(), fallback]);
   }
 
   async #take(bid: Bid, yields: boolean): Promise<LockLease | null> {

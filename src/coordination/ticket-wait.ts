@@ -58,11 +58,11 @@ export class TicketWait {
   }
 
   /** Resolves when the lock is free, and the tickets ahead have been served or have timed out. */
-  async next(): Promise<'ticket'> {
+  async next(): Promise<'fallback'> {
     this.#isDue = false;
     this.#waiting ??= this.#wait().finally(() => (this.#waiting = null));
     this.#isDue = (await this.#waiting) === 'due';
-    return 'ticket';
+    return 'fallback';
   }
 
   /**
