@@ -8,6 +8,7 @@
  *                           execute.ts, flow.ts, environment.ts, service.ts  one run, on simulated processes
  *                           promises.ts  what must hold in every run
  *                           recovery.ts  that an overload ends
+ *                           goodput.ts  that a rush costs only its excess
  *                           rule.ts, schedules.ts  what counts as a regression, and how often it must recur
  *                           costs.ts  the mean costs of many programs
  * ```
@@ -18,6 +19,7 @@ import { emptyRun, type RunResult } from '../run-result.ts';
 import type { Library } from './calls.ts';
 import { countCosts } from './costs.ts';
 import { execute, isFlawless, type Outcome } from './execute.ts';
+import { findCollapse } from './goodput.ts';
 import { formatProgram, type Program, programOf } from './program.ts';
 import { findLastingOverload } from './recovery.ts';
 import { findRegressions } from './rule.ts';
@@ -107,7 +109,10 @@ function findViolation(program: Program, { candidate, references }: Runners, sch
     FIRST_SCHEDULES.some((each) => older?.run(schedule + each).brokenPromise);
   const { brokenPromise } = candidate.run(schedule);
   if (brokenPromise !== null && !isInherited()) return violationOf('promises', [brokenPromise]);
-  const overload = findLastingOverload(programUnder(schedule, program), (each) => candidate.runVariant(each, schedule));
+  const runVariant = (variant: Program) => candidate.runVariant(variant, schedule);
+  const collapse = findCollapse(programUnder(schedule, program), runVariant);
+  if (collapse !== null) return violationOf('goodput', [collapse]);
+  const overload = findLastingOverload(programUnder(schedule, program), runVariant);
   if (overload !== null) return violationOf('recovery', [overload]);
   const lines = references.flatMap((reference) => {
     const findings = confirmFindings(contestOf(program, candidate, reference, schedule));

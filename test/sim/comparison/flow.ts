@@ -85,6 +85,7 @@ export class FlowRunner {
     } catch (error) {
       this.#recordError(call, `${kind} in step ${step} of flow ${flow.name}`, error, context.options?.signal);
     }
+    call.endedAtMs = process.nowMs - this.#startMs;
     outcome.totalMs += process.nowMs - startMs;
     outcome.slowestMs = Math.max(outcome.slowestMs, process.nowMs - startMs);
   }
@@ -101,7 +102,8 @@ export class FlowRunner {
     this.#outcome.failure ??= call.failure;
   }
 
-  #contextOf({ key, own }: CallRecord): Context {
+  #contextOf(call: CallRecord): Context {
+    const { key, own } = call;
     const { valueBytes, paddingBytesMax, functionMs, ttlSeconds } = this.#flow;
     const { index, process, stores } = this.#participant;
     const other = keyOf(this.#flow, index, this.#random.below(this.#flow.keys));
@@ -114,7 +116,7 @@ export class FlowRunner {
     const value = `${own}`.padEnd(valueBytes);
     const padding = ' '.repeat(this.#random.skewed(0, paddingBytesMax));
     const lease = { ttlSeconds, ...options };
-    return { key, other, value, padding, options, lease, work, keep: (held) => this.#keep(key, held), ...stores };
+    return { key, other, value, padding, options, lease, work, keep: (held) => this.#keep(call, held), ...stores };
   }
 
   #createOptions(): Context['options'] {
@@ -125,9 +127,11 @@ export class FlowRunner {
     return { signal: controller.signal };
   }
 
-  async #keep(key: string, { token, signal }: Parameters<Context['keep']>[0] = {}): Promise<void> {
+  async #keep(call: CallRecord, { token, signal }: Parameters<Context['keep']>[0] = {}): Promise<void> {
     const { process } = this.#participant;
     const outcome = this.#outcome;
+    const { key } = call;
+    call.keptFromMs = process.nowMs - this.#startMs;
     let isKept = true;
     if (token !== undefined) {
       const previous = outcome.holders.get(key);

@@ -47,5 +47,6 @@ export const programSchema = z.strictObject({
   fault: z.strictObject({ kind: z.enum(FAULTS), ...interval }).nullable(),
   faultCount: z.int().default(1),
   steadyFlows: z.array(z.string()).readonly().default([]),
+  carriedShare: z.number().nullable().default(null),
   pause: z.strictObject(interval).nullable(),
 }) satisfies z.ZodType<Program>;

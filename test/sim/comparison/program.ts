@@ -71,6 +71,8 @@ export interface Program {
   readonly faultCount: number;
   /** The names of the flows that the link must carry again after the fault and the other flows (`recovery.ts`). */
   readonly steadyFlows: readonly string[];
+  /** The first flow is a rush, which is meant to be carried at this share of its rate (`goodput.ts`). */
+  readonly carriedShare: number | null;
   /** Blocks the event loop of the first client. */
   readonly pause: Interval | null;
 }
@@ -106,6 +108,7 @@ function withShape(program: Program, random: Random): Program {
   const shape = random.next();
   if (shape < 0.3) return withSpike(program, random);
   if (shape < 0.4) return withCrowd(program, random);
+  if (shape < 0.44) return withRush(program, random);
   return shape < 0.88 ? program : withSteadyLoad(program, random);
 }
 
@@ -190,6 +193,32 @@ function withSteadyLoad(program: Program, random: Random): Program {
   return { ...program, ...alone, ...disturbance, link, steadyFlows: steady.map(({ name }) => name) };
 }
 
+export const RUSH_TIMEOUTS = 3;
+/** About what a client sends to take and release a lock. */
+const LOCK_BYTES = 220;
+
+/** New locks, or transactions on one key, arrive several times as fast as they can be served, while a lock is held. */
+function withRush(program: Program, random: Random): Program {
+  const { timeoutMs } = program;
+  const kind = random.pick(['lock', 'tryLock', 'hold', 'transact', 'transact']);
+  const [carriedPerTimeout, excess] = [count(random, 30, 60), random.pick([4, 6])];
+  const steps = RUSH_TIMEOUTS * carriedPerTimeout * excess;
+  const callMs = timeoutMs / carriedPerTimeout;
+  const isContended = kind === 'transact';
+  const rush: Flow = {
+    ...{ name: 'a', kinds: [kind], isShared: false, steps, keys: isContended ? 1 : steps, startMs: 0, burst: 1 },
+    ...{ gapMs: callMs / excess, valueBytes: 8, paddingBytesMax: 1, functionMs: callMs * scale(random, 0.01, 0.05) },
+    ...{ aborts: null, keepMs: 0, ttlSeconds: Math.ceil((2 * timeoutMs) / 1000) },
+  };
+  const held = { ...rush, name: 'b', kinds: ['lock'], steps: 1, keys: 1, keepMs: RUSH_TIMEOUTS * timeoutMs };
+  const link = { roundTripMs: callMs / 3, bytesPerMs: isContended ? Infinity : LOCK_BYTES / callMs, handshakeMs: 0 };
+  const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, fleet: 'uniform' } as const;
+  const pause = random.chance(0.5) ? { atMs: timeoutMs, forMs: timeoutMs / 16 } : null;
+  // The manual says that renewals wait behind other writes if a wrapper drops their options.
+  const wrapper = program.wrapper === 'forwards only methods and named options' ? null : program.wrapper;
+  return { ...program, ...alone, link, pause, wrapper, flows: [rush, held], carriedShare: 1 / excess };
+}
+
 /** Up to dozens of clients wait for one lock. */
 function withCrowd(program: Program, random: Random): Program {
   const clients = count(random, 6, 48);
@@ -233,6 +262,7 @@ function generateProgram(seed: number, random: Random): Program {
     fault: random.chance(0.35) ? { kind: random.pick(FAULTS), ...interval() } : null,
     faultCount: 1,
     steadyFlows: [],
+    carriedShare: null,
     pause: random.chance(0.15) ? interval() : null,
     fleet: random.pick(['uniform', 'uniform', 'mixed', 'older nodes'] as const),
   };

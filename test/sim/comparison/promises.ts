@@ -10,6 +10,9 @@ export interface CallRecord {
   readonly own: number;
   /** When the call was made, counted from the start of the program. */
   readonly madeAtMs: number;
+  /** When it got its lock, ephemeral key or subscription. */
+  keptFromMs?: number;
+  endedAtMs?: number;
   /** `refused` is by a limit or quota, and `aborted` by the call's own signal. */
   status: 'pending' | 'done' | 'refused' | 'aborted' | 'failed';
   /** False once the client has said whether the call has taken effect. */
