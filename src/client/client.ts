@@ -12,6 +12,7 @@ import { parseJson } from './items.ts';
 import { KeyQueue } from './key-queue.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { Listings } from './listing.ts';
+import type { SendOptions } from './nodes/call.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { createSender } from './nodes/failover.ts';
 import type { Failure } from './nodes/outcomes.ts';
@@ -23,7 +24,7 @@ import { SumEncoder } from './sums.ts';
 import { Transactions } from './transaction.ts';
 import { checkMethods } from './unused-arguments.ts';
 import { UpkeepSender } from './upkeep-sender.ts';
-import { asNewItem, asRenewal, markOriginal } from './wrappers.ts';
+import { asNewItem, asRenewal, markOriginal, type NewItem } from './wrappers.ts';
 
 /** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
 export type Base64Items = Pick<Client, 'getItem' | 'delete'>;
@@ -78,9 +79,11 @@ export function assembleClient(
       run('incr', key, (scope) => transactions.incrIfValid(key, by, validate, scope), options),
     createItem: (key, item) =>
       run(item.command, key, (scope) =>
-        commands.withOptions({ ...scope, signal: item.signal, isUrgent: true }).createItem(key, item),
+        commands
+          .withOptions({ ...newItemOptions(item, scope), priority: item.isUpkeep ? 'urgent' : 'reserved' })
+          .createItem(key, item),
       ),
-    urgent: itemMethods(run, commands.withOptions({ isUrgent: true }), upkeep),
+    urgent: itemMethods(run, commands.withOptions({ priority: 'urgent' }), upkeep),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
     countWaiters: (key) => run('get', key, () => commands.countWaiters(key)),
@@ -90,11 +93,21 @@ export function assembleClient(
   return { client, base64Items: base64Methods(run, commands) };
 }
 
+function newItemOptions({ signal, onSent }: NewItem, scope: CallScope | undefined): SendOptions {
+  return {
+    signal: scope?.signal ?? signal,
+    onAttempt(count, isWrite, node) {
+      onSent?.();
+      scope?.onAttempt(count, isWrite, node);
+    },
+  };
+}
+
 function itemMethods(run: RunCall, commands: Commands, upkeep: Commands) {
   const via = commands.withOptions.bind(commands);
   const viaWrite = (scope: CallScope | undefined, options: object | undefined) => {
-    const signal = scope?.signal ?? asNewItem(options)?.signal;
-    return via(signal === scope?.signal ? scope : { ...scope, signal });
+    const item = asNewItem(options);
+    return via(item ? newItemOptions(item, scope) : scope);
   };
   return {
     get: (key, options) => run('get', key, (scope) => via(scope).get(key), options),

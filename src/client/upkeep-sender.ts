@@ -35,7 +35,7 @@ export class UpkeepSender {
         this.#spare.send([], bytes, effect, shape, { signal: hedge.signal }).then(resolve, () => {});
       });
       this.#pendingCount++;
-      const reply = this.#main.send([], bytes, effect, shape, { ...options, isUrgent: true });
+      const reply = this.#main.send([], bytes, effect, shape, { ...options, priority: 'urgent' });
       void reply.then(resolve, reject).then(() => {
         cancelTimer();
         hedge?.abort();

@@ -39,6 +39,10 @@ export interface NewItem {
   readonly signal?: AbortSignal | undefined;
   /** Makes an `add` fail if others are waiting for the key, in the leader's queue or with tickets. */
   readonly yields?: boolean;
+  /** Whether the write restores an item that is already held, which is as urgent as a renewal. */
+  readonly isUpkeep?: boolean;
+  /** Called each time the write is sent, unless a wrapper hides the item from the client. */
+  readonly onSent?: () => void;
 }
 
 /** What locks, holds and counters need beyond the public methods. */

@@ -98,7 +98,7 @@ class HoldLease {
   }
 
   async #write(command: 'set' | 'add', signal?: AbortSignal): Promise<void> {
-    const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds, signal };
+    const item = { command, value: this.#value, ttlSeconds: this.#ttlSeconds, signal, isUpkeep: command === 'add' };
     const creation = await createItem(this.#context, this.#key, item);
     this.#lastWrittenCas = typeof creation === 'string' ? null : creation.unique;
   }

@@ -23,7 +23,8 @@ interface OwnItem {
 }
 
 export type Creation =
-  | { readonly unique: string }
+  /** The TTL started after `sentMs`, which leaves out the time in the client's queue. */
+  | { readonly unique: string; readonly sentMs: number }
   /** The key has another value, or the write has yielded to waiters. */
   | 'taken'
   /** The item was stored, but is already gone. */
@@ -39,14 +40,13 @@ const isBacklog = (error: unknown): boolean => reasonOf(error) === 'BACKLOG';
 const isBacklogOrOutage = (error: unknown): boolean =>
   isBacklog(error) || reasonOf(error) === 'NO_QUORUM' || reasonOf(error) === 'UNREACHABLE';
 
-/** @param beforePlainWrite called if the write is no transaction, after any read that has to come first */
-export async function createItem(
-  context: Context,
-  key: string,
-  item: NewItem,
-  beforePlainWrite = () => {},
-): Promise<Creation> {
-  const { client } = context;
+export async function createItem(context: Context, key: string, request: NewItem): Promise<Creation> {
+  const { client, clock } = context;
+  let startMs = clock.monotonicMs();
+  // The first attempt may be the one that takes effect.
+  let firstSentMs: number | undefined;
+  const item = { ...request, onSent: () => (firstSentMs ??= clock.monotonicMs()) };
+  const created = (unique: string) => ({ unique, sentMs: Math.max(startMs, firstSentMs ?? startMs) });
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
   const discard = () => {
@@ -57,9 +57,9 @@ export async function createItem(
   let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
-    if (unique !== undefined) return unique === null ? 'taken' : { unique };
+    if (unique !== undefined) return unique === null ? 'taken' : created(unique);
     if (item.yields && (await readTickets(client, key)) !== null) return 'taken';
-    beforePlainWrite();
+    startMs = clock.monotonicMs();
     if ((await write()) === false) return 'taken';
   } catch (error) {
     if (!isOutcomeUnknown(error)) throw error;
@@ -77,7 +77,7 @@ export async function createItem(
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
   if (stored === null) return 'expired';
-  return stored.value.equals(value) ? { unique: stored.unique } : 'taken';
+  return stored.value.equals(value) ? created(stored.unique) : 'taken';
 }
 
 /**

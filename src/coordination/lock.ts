@@ -155,14 +155,11 @@ async function createLease(
   { ttlSeconds, value: label, signal }: LockRequest,
   yields: boolean,
 ): Promise<Attempt> {
-  let sentMs = context.clock.monotonicMs();
   const id = lockIdOf(randomUUID());
   const value = Buffer.from(label ? `${id} ${label}` : id);
-  const creation = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields }, () => {
-    sentMs = context.clock.monotonicMs();
-  });
+  const creation = await createItem(context, key, { command: 'add', value, ttlSeconds, signal, yields });
   if (typeof creation === 'string') return creation;
-  const { unique } = creation;
+  const { unique, sentMs } = creation;
   if (context.closeSignal.aborted) throw new ClientClosed();
   const lease = new LockLease(context, key, { value, unique, flags: 0, ttlSeconds }, sentMs);
   if (lease.isHeld()) return lease;

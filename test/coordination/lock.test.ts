@@ -177,8 +177,9 @@ describe('a lock', () => {
       const slow: Client = {
         ...store,
         async add(...args) {
+          const isStored = await store.add(...args);
           if (++writeCount <= slowCount) time.advance(90_000);
-          return store.add(...args);
+          return isStored;
         },
       };
       return { store, taking: takeLock(slow, 'job', TTL, time.clock) };

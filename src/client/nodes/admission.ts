@@ -6,7 +6,7 @@
  *   because the connection is busy meanwhile, and an idle one takes any call.
  * - **Calls are rejected only after the backlog has made one time out.** An estimate alone rejects nothing.
  */
-import type { Call } from './call.ts';
+import type { Call, Priority } from './call.ts';
 import type { Channel } from './channel.ts';
 
 /** A response is late if it has been queued for this long. */
@@ -24,11 +24,16 @@ const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
 const GROWTH_FACTOR_MAX = 2;
 /** Of the mean size of the requests in flight. It bounds how much of a full link tiny calls can take from them. */
 const TINY_SHARE = 1 / 16;
+/**
+ * The time that a new lock must have left in an overload. No other call needs more, so new locks are rejected before
+ * the work and the releases of those that are held, which would waste what they have cost so far.
+ */
+const NEW_LOCK_SHARE_OF_TIMEOUT = 3 / 4;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
 type Load = Pick<Channel<Call>, 'bytesInFlight'>;
-type WaitingCall = Pick<Call, 'skipsQueue' | 'deadlineMs' | 'byteLength'>;
+type WaitingCall = Pick<Call, 'priority' | 'deadlineMs' | 'byteLength'>;
 type SentCall = Pick<Call, 'sentAtMs' | 'bytesAhead' | 'byteLength'>;
 
 /**
@@ -73,10 +78,10 @@ export class Admission {
   }
 
   judge(call: WaitingCall, load: Load & Pick<Channel<Call>, 'requestsInFlight'>, nowMs: number): Verdict {
-    if (call.skipsQueue) return 'send';
+    if (call.priority === 'urgent') return 'send';
     const { bytesInFlight, requestsInFlight } = load;
     const leftMs = call.deadlineMs - nowMs;
-    if (this.rejects(leftMs, nowMs)) {
+    if (this.rejects(leftMs, nowMs, call.priority)) {
       // While larger requests are what makes the responses late, rejecting a tiny one relieves nothing.
       const isTiny = this.#backlog !== 'none' && call.byteLength * requestsInFlight < TINY_SHARE * bytesInFlight;
       return isTiny && SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs ? 'send' : 'reject';
@@ -89,8 +94,9 @@ export class Admission {
     return factor * this.#meter.estimateMs(bytesInFlight + ownBytes) <= leftMs ? 'send' : 'wait';
   }
 
-  rejects(leftMs: number, nowMs: number): boolean {
-    return this.#isOverloaded(nowMs) && leftMs < this.#meter.neededMs();
+  rejects(leftMs: number, nowMs: number, priority: Priority = 'ordinary'): boolean {
+    const leftMsMin = priority === 'reserved' ? NEW_LOCK_SHARE_OF_TIMEOUT * this.#timeoutMs : this.#meter.neededMs();
+    return this.#isOverloaded(nowMs) && leftMs < leftMsMin;
   }
 
   /** Whether new calls would have to wait long for requests that have all timed out. */

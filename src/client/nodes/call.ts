@@ -12,6 +12,14 @@ export type RequestEffect =
   | 'check'
   | 'once';
 
+/** How a call is treated in a connection's queue (`send-queue.ts`). */
+export type Priority =
+  /** Upkeep, which skips the queue and is never rejected. */
+  | 'urgent'
+  /** A new lock or ephemeral key. These queue and can be rejected, but have a share of the connection reserved. */
+  | 'reserved'
+  | 'ordinary';
+
 export interface SendOptions {
   /** Cancels the request until it is sent. */
   readonly signal?: AbortSignal | undefined;
@@ -19,8 +27,8 @@ export interface SendOptions {
   readonly onAttempt?: (count: number, isWrite: boolean, node?: string) => void;
   /** What is left of the client's `timeoutMs`. */
   readonly timeoutMs?: number;
-  /** Lets the request skip the connection's queue, unless there are earlier calls for its keys. */
-  readonly isUrgent?: boolean;
+  /** Has no effect if there are earlier calls for the request's keys. */
+  readonly priority?: Priority;
   /**
    * Requires a session. If a `guarded` write does not commit, the speculative requests after it have no effect, and
    * reject with `WITHDRAWN`.
@@ -86,7 +94,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   // Owned by `SessionWindow`.
   number = 0;
   // Owned by `PendingCalls`.
-  skipsQueue = false;
+  priority: Priority = 'ordinary';
   deadlineMs: number = Number.POSITIVE_INFINITY;
   // Of the latest attempt.
   sentAtMs = 0;
@@ -117,6 +125,10 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   /** Which channel the call needs. A read uses `writes` if it must see a pending write. */
   get route(): Channel<Call>['name'] {
     return this.epoch === READ_CONNECTION_EPOCH ? 'reads' : 'writes';
+  }
+
+  get skipsQueue(): boolean {
+    return this.priority === 'urgent';
   }
 
   get byteLength(): number {

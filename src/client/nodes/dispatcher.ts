@@ -123,7 +123,7 @@ export class Dispatcher {
         this.#pool.postponeProbes();
         this.#calls.fail(call, describeBacklog(channel.node.label), error);
       } else if (verdict === 'send' && this.#fitsWindow(call)) {
-        queue.delete(call);
+        queue.take(call);
         this.#send(call, channel, nowMs);
       } else {
         return;

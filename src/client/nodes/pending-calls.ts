@@ -51,11 +51,11 @@ export class PendingCalls {
   }
 
   add(call: Call, keys: readonly string[]): void {
-    const { timeoutMs = this.#settings.timeoutMs, isUrgent = false } = call.options;
+    const { timeoutMs = this.#settings.timeoutMs, priority } = call.options;
     const cancelTimeout = this.#settings.clock.after(timeoutMs, () => this.#reportTimeout(call));
     this.#calls.set(call, cancelTimeout);
     call.deadlineMs = this.#settings.clock.monotonicMs() + timeoutMs;
-    call.skipsQueue = isUrgent && !this.#keyOrder.hasCallsFor(keys);
+    call.priority = priority === undefined || this.#keyOrder.hasCallsFor(keys) ? 'ordinary' : priority;
     this.#keyOrder.enter(call, keys, this.#writeEpoch);
   }
 

@@ -60,7 +60,11 @@ class Timeline {
   }
 
   judge(leftMs: number, bytesInFlight: number, skipsQueue = false, byteLength = CALL_BYTES): string {
-    const call = { deadlineMs: this.#nowMs + leftMs, byteLength, skipsQueue };
+    const call = {
+      deadlineMs: this.#nowMs + leftMs,
+      byteLength,
+      priority: skipsQueue ? 'urgent' : 'ordinary',
+    } as const;
     return this.#admission.judge(call, { bytesInFlight, requestsInFlight: bytesInFlight / CALL_BYTES }, this.#nowMs);
   }
 

@@ -115,6 +115,50 @@ export const overloadScripts: Scripts = {
     await checkNoFailure(s, 'of the releases', sections);
   },
 
+  async 'in a spike of new locks, the excess is rejected before its work starts, and a held lock is kept'(s) {
+    const store = await connectSlowly(s, 20);
+    const held = await lock(store, 'held', { ttlSeconds: 3 });
+    const take = s.random.pick([lock, tryLock]);
+    const work: Promise<CallRecord>[] = [];
+    const section: Call = (_, index) =>
+      take(store, `lock:${index}`, { ttlSeconds: 30, value: PAGE }, () => {
+        work.push(record(s, setPage(store, index)));
+        return work.at(-1);
+      });
+    const calls = await arrive(s, store, section, 2 * PAGES_PER_TIMEOUT, 6);
+    const endMs = s.app.nowMs;
+    await Promise.all(calls);
+    const lately = (await Promise.all(work)).filter(({ madeAtMs }) => madeAtMs > endMs - 2 * TIMEOUT_MS);
+    s.between('the share of the work that fails', failuresOf(lately).length / lately.length, 0, 0.1);
+    s.between('the goodput', lately.length / PAGES_PER_TIMEOUT, 0.7, 1.5);
+    s.equal('the loss of the lock', held.signal.reason, undefined);
+  },
+
+  async 'a spike of other calls fails none of a few locks, and a deleted ephemeral key returns'(s) {
+    const store = await connectSlowly(s, 20);
+    await hold(store, 'up', 'x', { ttlSeconds: 600 });
+    const section: Call = (_, index) => lock(store, `lock:${index}`, { ttlSeconds: 600, value: PAGE }, () => {});
+    const [, sections] = await Promise.all([
+      arrive(s, store, setPage, 3 * PAGES_PER_TIMEOUT, 4),
+      s.sleep(2 * TIMEOUT_MS).then(() => arrive(s, store, section, 5, 2)),
+      s.sleep(2 * TIMEOUT_MS).then(() => s.other.delete('up')),
+    ]);
+    s.equal('the ephemeral key', await s.other.get('up'), 'x');
+    await checkNoFailure(s, 'of the locks', sections);
+  },
+
+  async "a lock's TTL does not count its time in the client's queue"(s) {
+    const store = await s.warmUp(s.connect());
+    s.link.roundTripMs = 200;
+    // Calls for the lock's key keep it from moving up.
+    const backlog = range(8 * 256).map(() => store.delete('lock'));
+    let addCount = 0;
+    s.link.onRequest = (request) => (addCount += request.match(/\badd /g)?.length ?? 0);
+    const held = await tryLock(s.random.pick([store, { ...store }]), 'lock', { ttlSeconds: 1 });
+    s.equal('the attempts, and the loss', [addCount, held?.signal.aborted], [1, false]);
+    await Promise.all(backlog);
+  },
+
   async 'a burst of locks or ephemeral keys that fits into the timeout is sent once'(s) {
     const store = await connectSlowly(s, 20);
     await s.sleep(TIMEOUT_MS);
