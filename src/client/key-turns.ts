@@ -5,12 +5,13 @@
  * it writes a key that is already claimed, it first waits in that key's queue, and claims nothing until it is at the
  * front. A rush on one key therefore has one claim at a time, and delays its other keys by one transaction at most.
  *
- * A transaction queues for what its last run wrote. If it then does not write that key, for example because a product
- * has sold out, the queue is *outdated*: the others may not write it either. They all run again early, and only those
- * that still write the key keep their place.
+ * Turns only save work: every commit still validates its reads. So a turn can safely expire when it lasts too long,
+ * perhaps because its function waits for a transaction that is queued after it.
  *
- * Turns only save work: every commit still validates its reads. So when a turn lasts too long, perhaps because its
- * function waits for a transaction that is queued after it, all turns that depend on it can safely start at once.
+ * A turn that ends without writing its queue's key was wasted, and the next ones may be too: a product has sold out, or
+ * a service that the functions call hangs. It therefore *wakes* some waiting transactions, and twice as many if the
+ * next turn is also wasted. They run early and concurrently, and keep their place if they still write the key. Waking
+ * a whole long queue would delay the next turn until it expires, which would wake the queue again.
  */
 import { createDeferred } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
@@ -19,76 +20,190 @@ import { ConflictBackoff, type RetrySettings } from './backoff.ts';
 /** The keys that a transaction read, each with whether it also wrote the key. */
 export type ReadSet = ReadonlyMap<string, boolean>;
 
-type Ending = 'ended' | 'overran';
+/** A turn has `expired` if it overran its limit, or if its call timed out or was aborted. */
+type Ending = 'used' | 'unused' | 'expired';
 
-interface TurnSettings extends Pick<Turn, 'key' | 'backoff'> {
+/** A longer wasted turn wakes more transactions. Above the CPU time of a run, so waking costs less than was wasted. */
+const WASTED_MS_PER_WAKE = 4;
+
+interface TurnSettings {
+  readonly keys: ReadSet;
   readonly limitMs: number;
-  readonly clock: Clock;
+  /**
+   * Starts without waiting for the current writers of keys that it only reads, at the risk of one more run. Waiting
+   * can deadlock until a turn expires: a writer's function may call a transaction that is queued next.
+   */
+  readonly isEager: boolean;
+}
+
+interface TurnResult {
+  readonly ending: Ending;
+  readonly startMs: number;
+  readonly endMs: number;
 }
 
 export class Turn {
-  readonly started: Promise<unknown>;
-  /** Never resolves before `started`, so that a turn that is abandoned early keeps the others in order. */
-  readonly finished: Promise<Ending>;
-  /** The key in whose queue it waits, if any. */
-  readonly key: string | undefined;
-  hasStarted = false;
-  /** Passed on among the turns that write `key`. */
+  readonly settings: TurnSettings;
+  /** Passed on among the turns that write the same key. */
   readonly backoff: ConflictBackoff;
+  hasStarted = false;
+  isOver = false;
+  readonly #queue: TurnQueue | undefined;
   readonly #clock: Clock;
   #hasSuccessor = false;
-  #isOver = false;
   #deadlineMs = 0;
+  /** During an early run, the start of the wasted turn that woke it. */
+  #limitStartMs: number | undefined;
+  #woken: AbortController | undefined;
   #cancelTimer = () => {};
   readonly #ending = createDeferred<Ending>();
+  /** Never resolves before the start, so that a turn that is abandoned early keeps the later claims in order. */
+  readonly #finished = createDeferred();
 
-  /** @param claim called once the turns `ahead` have finished. It returns the earlier claims. */
-  constructor({ key, backoff, limitMs, clock }: TurnSettings, ahead: readonly Turn[], claim: (turn: Turn) => Turn[]) {
-    this.key = key;
+  constructor(settings: TurnSettings, queue: TurnQueue | undefined, backoff: ConflictBackoff, clock: Clock) {
+    this.settings = settings;
     this.backoff = backoff;
+    this.#queue = queue;
     this.#clock = clock;
-    const awaitClaims = () => this.#await(this.#isOver ? [] : claim(this));
-    this.started = ahead.length === 0 ? awaitClaims() : this.#await(ahead).then(awaitClaims);
-    this.finished = this.started.then(() => {
-      this.hasStarted = true;
-      this.endAfter(limitMs, 'overran');
-      return this.#ending.promise;
-    });
   }
 
-  async #await(turns: readonly Turn[]): Promise<void> {
+  static whenFinished(turns: readonly Turn[]): Promise<unknown> {
     for (const turn of turns) turn.#hasSuccessor = true;
-    if ((await Promise.all(turns.map((turn) => turn.finished))).includes('overran')) this.end('overran');
+    return Promise.all(turns.map((turn) => turn.#finished.promise));
+  }
+
+  /** Starts the turn, and resolves when it has ended. */
+  async run(): Promise<TurnResult> {
+    const startMs = this.#clock.monotonicMs();
+    this.hasStarted = true;
+    // An early run shares the time of the wasted turn, or each hung function would block the queue for a whole limit.
+    const spentMs = startMs - (this.#limitStartMs ?? startMs);
+    this.endAfter(this.settings.limitMs - spentMs, 'expired');
+    this.#woken?.abort('started');
+    const ending = await this.#ending.promise;
+    this.#finished.resolve();
+    return { ending, startMs, endMs: this.#clock.monotonicMs() };
+  }
+
+  /** Calls `pause` with a signal that is aborted when the turn starts, or when its queue wakes it. */
+  async wait(pause: (woken: AbortSignal) => Promise<void>): Promise<void> {
+    if (this.hasStarted) return;
+    this.#woken = new AbortController();
+    this.#limitStartMs = undefined;
+    this.#queue?.sleepers.add(this);
+    await pause(this.#woken.signal);
+    this.#queue?.sleepers.delete(this);
+  }
+
+  wake(wasted: TurnResult): void {
+    this.#limitStartMs = wasted.startMs;
+    this.#woken?.abort('woken');
+  }
+
+  get isQueueLate(): boolean {
+    return this.#queue?.isLate === true;
   }
 
   get isRunning(): boolean {
-    return this.hasStarted && !this.#isOver;
+    return this.hasStarted && !this.isOver;
   }
 
   /** Whether a transaction that ran before this turn started still writes the key that it is waiting for. */
   isStillQueuedFor(keys: ReadSet): boolean {
-    return !this.hasStarted && this.key !== undefined && keys.get(this.key) === true;
+    return !this.hasStarted && this.#queue !== undefined && keys.get(this.#queue.key) === true;
   }
 
   /** Whether others wait for this turn, and would still do so after `ms`. */
   blocksOthersFor(ms: number): boolean {
-    return this.#hasSuccessor && !this.#isOver && this.#clock.monotonicMs() + ms < this.#deadlineMs;
+    const isAwaited = this.#hasSuccessor || this.#queue?.isEmpty === false;
+    return isAwaited && !this.isOver && this.#clock.monotonicMs() + ms < this.#deadlineMs;
+  }
+
+  /** @param committed the keys of the transaction's last run */
+  finish(committed: ReadSet, cooldownMs: number): void {
+    const isUsed = this.#queue === undefined || committed.get(this.#queue.key);
+    this.endAfter(this.hasStarted ? cooldownMs : 0, isUsed ? 'used' : 'unused');
   }
 
   /** Replaces the turn's time limit. */
-  endAfter(ms: number, ending: Ending = 'ended'): void {
-    if (ms === 0) this.end(ending);
-    if (this.#isOver) return;
+  endAfter(ms: number, ending: Ending): void {
+    if (ms <= 0) this.end(ending);
+    if (this.isOver) return;
     this.#cancelTimer();
     this.#deadlineMs = this.#clock.monotonicMs() + ms;
     this.#cancelTimer = this.#clock.after(ms, () => this.end(ending), { unref: true });
   }
 
   /** May be called at any time, and repeatedly. */
-  end(ending: Ending = 'ended'): void {
-    this.#isOver = true;
+  end(ending: Ending): void {
+    this.isOver = true;
     this.#cancelTimer();
     this.#ending.resolve(ending);
+  }
+}
+
+/** The turns that wait to write one key. */
+class TurnQueue {
+  readonly key: string;
+  readonly backoff: ConflictBackoff;
+  /** The turns whose transactions are not running early. */
+  readonly sleepers = new Set<Turn>();
+  /** Whether the previous turn has expired. */
+  isLate = false;
+  /** The sleepers to wake before any is woken again. The newest go first, since their turns are the furthest away. */
+  #sweep: Turn[] = [];
+  /** By position, because removing the first element of a long array takes linear time. */
+  readonly #turns = new Map<number, Turn>();
+  #front = 0;
+  #wakeCount = 0;
+
+  constructor(key: string, backoff: ConflictBackoff) {
+    this.key = key;
+    this.backoff = backoff;
+  }
+
+  get isEmpty(): boolean {
+    return this.#turns.size === 0;
+  }
+
+  push(turn: Turn): void {
+    this.#turns.set(this.#front + this.#turns.size, turn);
+  }
+
+  /** Runs one turn at a time, and calls `onEmpty` as soon as none is left. */
+  async serve(run: (turn: Turn) => Promise<TurnResult>, onEmpty: () => void): Promise<void> {
+    for (let turn = this.#takeNext(); turn !== undefined; ) {
+      const result = await run(turn);
+      this.isLate = result.ending === 'expired';
+      turn = this.#takeNext();
+      this.#wakeAfter(result);
+    }
+    onEmpty();
+  }
+
+  /** The newest turn takes the place of an expired one. Under overload, the oldest would run out of time as well. */
+  #takeNext(): Turn | undefined {
+    while (!this.isEmpty) {
+      const position = this.isLate ? this.#front + this.#turns.size - 1 : this.#front++;
+      const turn = this.#turns.get(position);
+      this.#turns.delete(position);
+      if (turn === undefined || turn.isOver) continue;
+      this.sleepers.delete(turn);
+      return turn;
+    }
+    return undefined;
+  }
+
+  #wakeAfter(result: TurnResult): void {
+    const { ending, startMs, endMs } = result;
+    const wanted = ending === 'used' ? 0 : Math.max(1, (endMs - startMs) / WASTED_MS_PER_WAKE, 2 * this.#wakeCount);
+    this.#wakeCount = Math.min(Math.floor(wanted), this.sleepers.size);
+    for (let left = this.#wakeCount; left > 0; ) {
+      if (this.#sweep.length === 0) this.#sweep = [...this.sleepers];
+      const woken = this.#sweep.splice(-left).filter((sleeper) => this.sleepers.delete(sleeper));
+      for (const sleeper of woken) sleeper.wake(result);
+      left -= woken.length;
+    }
   }
 }
 
@@ -101,8 +216,7 @@ interface Claims {
 export class KeyTurns {
   readonly #settings: RetrySettings;
   readonly #claims = new Map<string, Claims>();
-  readonly #lastInQueue = new Map<string, Turn>();
-  readonly #outdatedControllers = new Map<string, AbortController>();
+  readonly #queues = new Map<string, TurnQueue>();
 
   constructor(settings: RetrySettings) {
     this.#settings = settings;
@@ -113,44 +227,34 @@ export class KeyTurns {
     return this.contestedKeyOf(keys) !== undefined;
   }
 
-  /**
-   * @param isEager starts without waiting for the current writers of keys that it only reads, at the risk of one more
-   * run. Waiting can deadlock until a turn overruns: a writer's function may call a transaction that is queued next.
-   */
-  take(keys: ReadSet, limitMs: number, isEager: boolean): Turn {
-    const key = this.contestedKeyOf(keys);
-    const last = key === undefined ? undefined : this.#lastInQueue.get(key);
-    const ahead = last === undefined ? this.#conflictingClaims(key === undefined ? [] : [[key, true]]) : [last];
-    const previous = key === undefined ? undefined : (last ?? this.#claims.get(key)?.writer);
-    const backoff = previous?.backoff ?? new ConflictBackoff(this.#settings);
-    const settings = { key, backoff, limitMs, clock: this.#settings.clock };
-    const turn = new Turn(settings, ahead, (self) => this.#claim(self, keys, isEager));
-    if (key !== undefined) this.#lastInQueue.set(key, turn);
-    void turn.finished.then(() => this.#forget(turn, keys));
+  take(settings: TurnSettings): Turn {
+    const key = this.contestedKeyOf(settings.keys);
+    const queue = key === undefined ? undefined : (this.#queues.get(key) ?? this.#openQueue(key));
+    const turn = new Turn(settings, queue, queue?.backoff ?? new ConflictBackoff(this.#settings), this.#settings.clock);
+    if (queue === undefined) void this.#run(turn);
+    else queue.push(turn);
     return turn;
   }
 
-  /** Aborted when a turn in the same queue has finished without writing the queue's key. */
-  whenOutdated({ key }: Turn): AbortSignal | undefined {
-    if (key === undefined) return undefined;
-    const controller = this.#outdatedControllers.get(key) ?? new AbortController();
-    this.#outdatedControllers.set(key, controller);
-    return controller.signal;
-  }
-
-  /** @param committed the keys of the transaction's last run; empty if it failed */
-  finish(turn: Turn, committed: ReadSet, cooldownMs: number): void {
-    const { key, hasStarted } = turn;
-    turn.endAfter(hasStarted ? cooldownMs : 0);
-    if (key === undefined || !hasStarted || committed.get(key)) return;
-    this.#outdatedControllers.get(key)?.abort('outdated');
-    this.#outdatedControllers.delete(key);
-  }
-
   contestedKeyOf(keys: ReadSet): string | undefined {
-    for (const [key, isWritten] of keys)
-      if (isWritten && (this.#claims.has(key) || this.#lastInQueue.has(key))) return key;
+    for (const [key, isWritten] of keys) if (isWritten && (this.#claims.has(key) || this.#queues.has(key))) return key;
     return undefined;
+  }
+
+  #openQueue(key: string): TurnQueue {
+    const queue = new TurnQueue(key, this.#claims.get(key)?.writer?.backoff ?? new ConflictBackoff(this.#settings));
+    this.#queues.set(key, queue);
+    const close = () => this.#queues.delete(key);
+    const claims = this.#conflictingClaims([[key, true]]);
+    void Turn.whenFinished(claims).then(() => queue.serve((turn) => this.#run(turn), close));
+    return queue;
+  }
+
+  async #run(turn: Turn): Promise<TurnResult> {
+    await Turn.whenFinished(this.#claim(turn));
+    const result = await turn.run();
+    this.#forget(turn);
+    return result;
   }
 
   #conflictingClaims(keys: Iterable<readonly [string, boolean]>): Turn[] {
@@ -161,7 +265,8 @@ export class KeyTurns {
   }
 
   /** Claims all keys in one step, so turns cannot wait for each other in a cycle. */
-  #claim(turn: Turn, keys: ReadSet, isEager: boolean): Turn[] {
+  #claim(turn: Turn): Turn[] {
+    const { keys, isEager } = turn.settings;
     const earlier = this.#conflictingClaims([...keys].filter(([, isWritten]) => isWritten || !isEager));
     for (const [key, isWritten] of keys) {
       const claims = this.#claims.get(key) ?? { readers: new Set() };
@@ -171,10 +276,8 @@ export class KeyTurns {
     return earlier;
   }
 
-  #forget(turn: Turn, keys: ReadSet): void {
-    for (const key of keys.keys()) {
-      if (this.#lastInQueue.get(key) === turn) this.#lastInQueue.delete(key);
-      if (!this.#lastInQueue.has(key)) this.#outdatedControllers.delete(key);
+  #forget(turn: Turn): void {
+    for (const key of turn.settings.keys.keys()) {
       const claims = this.#claims.get(key);
       if (claims === undefined) continue;
       if (claims.writer === turn) claims.writer = undefined;

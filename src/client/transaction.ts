@@ -132,10 +132,10 @@ export class Transactions {
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs, conflictKey);
         scope?.onAttempt(runCount, false);
         attempt = new TransactionAttempt(commands, this.#sumEncoder, clock, attempt?.missingCounters ?? []);
-        const isLate = deadlineMs - startMs < LATE_SHARE_OF_TIMEOUT * timeoutMs;
+        const isLate = turn?.isQueueLate || deadlineMs - startMs < LATE_SHARE_OF_TIMEOUT * timeoutMs;
         const outcome = await this.#runAttempt(attempt, work, signal, turn, isLate);
         if (outcome !== 'conflict') {
-          if (turn !== undefined) this.#turns.finish(turn, attempt.readSet, turn.backoff.recordCommit());
+          turn?.finish(attempt.readSet, turn.backoff.recordCommit());
           return outcome.result;
         }
         conflictKey =
@@ -152,18 +152,18 @@ export class Transactions {
         const attemptMs = endMs - startMs;
         // Without a turn, the conflict may have been with this client's own transactions, which needs no backoff.
         const delayMs = turn?.hasStarted ? turn.backoff.recordConflict(attemptMs) : 0;
-        // A new turn puts the oldest transaction last, but overrunning this one would start the whole queue at once.
+        // A new turn puts the oldest transaction last, but after overrunning this one it would race the next.
         if (!turn?.blocksOthersFor(delayMs + 2 * attemptMs)) {
           const limitMs = Math.min(TURN_SLACK_MS + 2 * attemptMs, TURN_SHARE_OF_TIMEOUT_MAX * timeoutMs);
           // A transaction that has lost during its turn could keep losing if it stayed eager.
           const isEager = !turn?.isRunning;
-          turn?.endAfter(delayMs);
-          turn = this.#turns.take(attempt.readSet, limitMs, isEager);
+          turn?.endAfter(delayMs, 'used');
+          turn = this.#turns.take({ keys: attempt.readSet, limitMs, isEager });
         }
         await Promise.all([this.#waitForTurn(turn, deadlineMs, signal), delayMs > 0 && this.#pause(delayMs, signal)]);
       }
     } catch (error) {
-      if (turn !== undefined) this.#turns.finish(turn, new Map(), 0);
+      turn?.end(signal?.aborted || clock.monotonicMs() >= deadlineMs ? 'expired' : 'unused');
       throw error;
     }
   }
@@ -200,20 +200,17 @@ export class Transactions {
       const isCommitted = attempt.commit(place);
       // Waiting for the response gives other clients their chance, but halves the queue's throughput. The next
       // transaction can start without it, because its reads follow this commit.
-      if (isLate && turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts)
-        this.#turns.finish(turn, attempt.readSet, 0);
+      if (isLate && turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts) turn.finish(attempt.readSet, 0);
       return (await isCommitted) ? { result } : 'conflict';
     } finally {
       place?.release();
     }
   }
 
-  /** Ends early if the turn's queue is outdated. */
-  async #waitForTurn(turn: Turn, deadlineMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const started = new AbortController();
-    void turn.started.then(() => started.abort('started'));
+  /** Ends early if the turn's queue wakes the transaction. */
+  #waitForTurn(turn: Turn, deadlineMs: number, signal: AbortSignal | undefined): Promise<void> {
     const leftMs = Math.max(0, deadlineMs - this.#settings.clock.monotonicMs());
-    await this.#pause(leftMs, signal, started.signal, this.#turns.whenOutdated(turn));
+    return turn.wait((woken) => this.#pause(leftMs, signal, woken));
   }
 
   /** Ends early if one of the signals is aborted, or the client is closed. */

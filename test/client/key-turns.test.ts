@@ -80,7 +80,7 @@ describe('conflicting transactions of one client', () => {
   });
 
   it('stop waiting for each other once they no longer write the key', async () => {
-    const { store } = await setUp();
+    const { store, advance } = await setUp();
     await store.set('stock', '3');
     const arrived: (() => void)[] = [];
     const bought = await times(20, () =>
@@ -90,7 +90,8 @@ describe('conflicting transactions of one client', () => {
           transaction.set('stock', `${stock - 1}`);
           return true;
         }
-        // The first to find it sold out returns. The others return only if they all run at the same time.
+        // The first to find it sold out takes 100 ms. The others return only if they all run at the same time.
+        if (arrived.length === 0) advance(100);
         await new Promise<void>((resolve) => {
           if ([1, 17].includes(arrived.push(resolve))) for (const resume of arrived) resume();
         });
@@ -98,6 +99,19 @@ describe('conflicting transactions of one client', () => {
       }),
     );
     expect(bought.filter(Boolean)).toHaveLength(3);
+  });
+
+  it('rerun only one of a long queue after a quick one has given up', async () => {
+    const { store } = await setUp();
+    let hasGivenUp = false;
+    const work = vi.fn(async (transaction: RaftkvTransaction) => {
+      if ((await sellTicket(transaction)) < 10 || hasGivenUp) return;
+      hasGivenUp = true;
+      throw new Error('gave up');
+    });
+    await times(200, () => store.transact(work).catch(() => {}));
+    expect(await store.get('sold')).toBe('199');
+    expect(work.mock.calls.length).toBeLessThanOrEqual(410);
   });
 
   it('keep their order if one of them gives up, and the others run early', async () => {

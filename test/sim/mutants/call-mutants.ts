@@ -41,8 +41,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'lets a transaction that waits for a hot key block its other keys, as 0.4.0 did',
     file: 'client/key-turns.ts',
     within: 'take',
-    find: 'new Turn(settings, ahead,',
-    replace: 'new Turn(settings, [],',
+    find: 'queue.push(turn)',
+    replace: 'void this.#run(turn)',
     applications: true,
   },
   {
@@ -50,9 +50,13 @@ export const callMutants: readonly Mutant[] = [
     fault: 'makes the writer of a key wait for every queued transaction that reads it, as 0.4.0 did',
     file: 'client/key-turns.ts',
     within: 'take',
-    find: 'if (key !== undefined) this.#lastInQueue.set(key, turn);',
-    replace: `if (key !== undefined) this.#lastInQueue.set(key, turn);
-      for (const [read, isWritten] of keys) if (key !== undefined && !isWritten) this.#lastInQueue.set(read, turn);`,
+    find: 'return turn;',
+    replace: `for (const [read, isWritten] of settings.keys) {
+        if (queue === undefined || isWritten) continue;
+        this.#queues.set(read, queue);
+        void Turn.whenFinished([turn]).then(() => queue.isEmpty && this.#queues.delete(read));
+      }
+      return turn;`,
     applications: true,
   },
   {
@@ -202,10 +206,42 @@ export const callMutants: readonly Mutant[] = [
     name: 'sold-out-buyers-take-turns',
     fault: 'runs queued transactions one by one although they no longer write the key, as 0.4.0 did',
     file: 'client/key-turns.ts',
-    within: 'finish',
-    find: "this.#outdatedControllers.get(key)?.abort('outdated');",
+    within: 'serve',
+    find: 'this.#wakeAfter(result);',
     replace: '',
     applications: true,
+  },
+  {
+    name: 'wasted-turn-wakes-all',
+    fault: 'reruns a whole queue of transactions after one wasted turn, as 1.1.0 did',
+    file: 'client/key-turns.ts',
+    find: 'Math.floor(wanted)',
+    replace: 'wanted && Infinity',
+    test: 'test/sim/applications/transaction-queue.test.ts',
+  },
+  {
+    name: 'wakes-never-double',
+    fault: 'drains a long queue slowly after a sell-out',
+    file: 'client/key-turns.ts',
+    find: '2 * this.#wakeCount',
+    replace: '0',
+    test: 'test/sim/applications/transaction-queue.test.ts',
+  },
+  {
+    name: 'oldest-follows-expired-turn',
+    fault: 'gives every turn to a caller that is about to give up, as 1.1.0 did',
+    file: 'client/key-turns.ts',
+    find: 'position = this.isLate',
+    replace: 'position = false',
+    test: 'test/sim/applications/transaction-queue.test.ts',
+  },
+  {
+    name: 'hung-functions-take-turns',
+    fault: 'lets each hung function block its queue for a whole time limit',
+    file: 'client/key-turns.ts',
+    find: 'limitMs - spentMs',
+    replace: 'limitMs',
+    test: 'test/sim/applications/transaction-queue.test.ts',
   },
   {
     name: 'early-run-loses-its-place',

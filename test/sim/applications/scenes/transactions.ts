@@ -1,6 +1,6 @@
 import { RaftkvError, type TransactionContext } from '../../../../src/client/main.ts';
 import { OwnError } from '../application.ts';
-import { ALL_NODES, range, type Scripts, SETTLE_MS } from './scene.ts';
+import { ALL_NODES, outcomeOf, range, type Scripts, SETTLE_MS } from './scene.ts';
 
 /** What `transact` and `update` promise when another write gets in between their reads and their commit. */
 
@@ -15,6 +15,68 @@ const ENDINGS: Readonly<Record<string, (transaction: TransactionContext) => unkn
   sum: ({ sum }) => sum('a', 1),
   sumOther: ({ sum }) => sum('b', 1),
   readOther: ({ get }) => get('b'),
+};
+
+/** These make too many calls to share a cluster with other scenes. */
+export const transactionQueueScripts: Scripts = {
+  async 'a queue keeps committing while its callers give up'(s) {
+    const store = await s.warmUp();
+    s.link.roundTripMs = 100;
+    const calls = range(200).map(async (i) => {
+      await s.sleep(30 * i);
+      const controller = new AbortController();
+      void s.sleep(1_000).then(() => controller.abort(new OwnError('aborted')));
+      return outcomeOf(store.transact(({ incr }) => incr('a'), { signal: controller.signal }));
+    });
+    const commitCount = (await Promise.all(calls)).filter((outcome) => outcome === 'done').length;
+    s.between('the commits in 70 round trips', commitCount, 25, 70);
+    s.equal('the total', await store.get('a'), `${commitCount}`);
+  },
+
+  async 'a turn that overruns reruns only a part of a long queue'(s) {
+    const store = await s.warmUp(s.connect({ timeoutMs: 60_000 }));
+    const delaysMs = [2_000];
+    let runCount = 0;
+    const work = async ({ incr }: TransactionContext) => {
+      runCount++;
+      if ((await incr('a')) === 10n) await s.sleep(delaysMs.pop() ?? 0);
+    };
+    await Promise.all(range(600).map(() => store.transact(work)));
+    s.between('the runs per call', runCount / 600, 1, 2.5);
+    s.equal('the total', await store.get('a'), '600');
+  },
+
+  async 'a long queue drains in a few round trips after a sell-out'(s) {
+    const store = await s.warmUp();
+    const buy = async ({ get, incr }: TransactionContext) => Number(await get('sold')) < 3 && incr('sold');
+    const buyAll = () => Promise.all(range(1_000).map(() => store.transact(buy)));
+    s.between('the round trips', await s.countRoundTrips(buyAll), 6, 20);
+  },
+
+  async 'functions that all wait for a later transaction do not time out'(s) {
+    const store = await s.warmUp();
+    let nested: Promise<unknown> | undefined;
+    const work = async ({ incr }: TransactionContext) => {
+      if ((await incr('a')) < 5n) return;
+      nested ??= store.transact((inner) => inner.incr('a'));
+      await nested;
+    };
+    await Promise.all(range(200).map(() => store.transact(work)));
+    s.equal('the total', await store.get('a'), '201');
+  },
+
+  async 'many functions that hang do not make the others time out'(s) {
+    const store = await s.warmUp(s.connect({ timeoutMs: 3_000 }));
+    const calls = range(30).map((i) =>
+      store.transact(async ({ incr }) => {
+        if ((await incr('a')) < 3n || i % 2 === 0) return;
+        await s.sleep(4_000);
+        throw new OwnError('gave up');
+      }),
+    );
+    const outcomes = await Promise.all(calls.map(outcomeOf));
+    s.equal('the calls that timed out', outcomes.filter((outcome) => outcome === 'NOT_DONE').length, 0);
+  },
 };
 
 export const transactionScripts: Scripts = {
