@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { archive } from './archive.ts';
 import type { Size } from './benchmark.ts';
+import { browsing } from './browsing.ts';
 import { clientFailover } from './client-failover.ts';
 import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
 import { clusterRestart } from './cluster-restart.ts';
@@ -58,6 +59,7 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'export-import', summary: 'time and memory of raftkv export and raftkv import', run: exportAndImport },
   { name: 'undo', summary: 'time and memory of undoing a flush', run: undo },
   { name: 'archive', summary: 'what the archiver costs, and whether it keeps up', run: archive },
+  { name: 'browsing', summary: 'opening a folder and listing the locks of a large store', run: browsing },
   { name: 'request-ids', summary: 'HTTP writes with and without an ID, and the cost of the records', run: requestIds },
   { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },
 ];

@@ -7,6 +7,9 @@ const FIRST_GROUP = '10cc10cc';
 const VERSION_OFFSET = 'xxxxxxxx-xxxx-'.length;
 const LOCK_VALUE = new RegExp(`^${FIRST_GROUP}-[0-9a-f]{4}-8[0-9a-f-]{21}(?: |$)`);
 
+/** The longest start of a value that `hasLockId` examines: the id and a space. */
+export const LOCK_ID_PREFIX_BYTES = 37;
+
 /** Converts a random UUID, keeping 90 of its random bits. */
 export function lockIdOf(uuid: string): string {
   return `${FIRST_GROUP}${uuid.slice(FIRST_GROUP.length, VERSION_OFFSET)}8${uuid.slice(VERSION_OFFSET + 1)}`;

@@ -2,11 +2,14 @@ import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import { jsonReply } from './replies.ts';
 import { acceptsRequestId, type Operation, type Parameter, ROUTES } from './routes.ts';
 import { OPERATIONS } from './transactions.ts';
+import { FLAGS_MAX } from './values.ts';
 
 /** The description of all requests, as OpenAPI 3.1. docs/openapi.json is the same. */
 
 const stringSchema = (description: string) => ({ type: 'string', description });
 const integerSchema = (description: string) => ({ type: 'integer', minimum: 1, description });
+const countSchema = (description: string) => ({ type: 'integer', minimum: 0, description });
+const arraySchema = (items: object) => ({ type: 'array', items });
 
 const KEY_PROPERTIES = {
   key: stringSchema('The key, if it is text.'),
@@ -17,6 +20,30 @@ const VALUE_PROPERTIES = {
   valueBase64: stringSchema('The value in base64, if it is not text.'),
 };
 const CAS_SCHEMA = stringSchema('The ETag without quotes.');
+const FLAGS_SCHEMA = {
+  ...countSchema('The flags for memcached clients. A write without them stores 0.'),
+  maximum: FLAGS_MAX,
+};
+const NEXT_SCHEMA = { type: ['string', 'null'], description: 'The path of the next page, or null on the last page.' };
+const ITEM_PROPERTIES = {
+  ...KEY_PROPERTIES,
+  cas: CAS_SCHEMA,
+  ...VALUE_PROPERTIES,
+  size: countSchema('The length of the value in bytes.'),
+  ttl: {
+    type: ['integer', 'null'],
+    description: 'The seconds until it expires, rounded up, or null if it never does.',
+  },
+  flags: FLAGS_SCHEMA,
+};
+const LOCK_PROPERTIES = {
+  ...KEY_PROPERTIES,
+  token: stringSchema("The fencing token, which is the ETag of the lock's item without quotes."),
+  label: stringSchema("The holder's label, if it is text. It may be empty."),
+  labelBase64: stringSchema('The label in base64, if it is not text.'),
+  ttl: countSchema('The seconds until the lock expires, unless it is renewed.'),
+  waiters: countSchema('The number of clients in its queue, on all nodes.'),
+};
 
 /** A JSON object that has all these properties. */
 const jsonObjectContent = (required: object, optional: object = {}) => ({
@@ -28,15 +55,17 @@ const jsonObjectContent = (required: object, optional: object = {}) => ({
 const BODY_CONTENT_BY_TYPE = {
   bytes: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } },
   items: {
-    ...jsonObjectContent({
-      items: {
-        type: 'array',
-        items: { type: 'object', properties: { ...KEY_PROPERTIES, cas: CAS_SCHEMA, ...VALUE_PROPERTIES } },
+    ...jsonObjectContent(
+      { items: arraySchema({ type: 'object', properties: ITEM_PROPERTIES }), next: NEXT_SCHEMA },
+      {
+        prefixes: arraySchema(stringSchema('With a separator: a deeper level, ending in the separator.')),
+        prefixesBase64: arraySchema(stringSchema('Such a prefix in base64, if it is not text.')),
       },
-      next: { type: ['string', 'null'], description: 'The path of the next page, or null on the last page.' },
-    }),
+    ),
     'text/event-stream': { schema: stringSchema('See docs/reference/http-api.md.') },
   },
+  locks: jsonObjectContent({ locks: arraySchema({ type: 'object', properties: LOCK_PROPERTIES }), next: NEXT_SCHEMA }),
+  page: { 'text/html': { schema: { type: 'string' } } },
   transaction: jsonObjectContent({
     operations: {
       type: 'array',
@@ -54,6 +83,7 @@ const BODY_CONTENT_BY_TYPE = {
             'For cas and check: the expected ETag without quotes. For check, 0 if the item must not exist.',
           ),
           by: integerSchema('For incr, decr, sumup and sumdown: the delta. Defaults to 1. A counter stops at 0.'),
+          flags: FLAGS_SCHEMA,
         },
       },
     },

@@ -1,14 +1,21 @@
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import type { ListingRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request, type RequestId } from '../requests/request.ts';
 import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
+import { readListing } from './listings.ts';
 import { OPENAPI_RESPONSE } from './openapi.ts';
-import { badRequestReply, CONTINUE_RESPONSE, conditionFailed, encodeHttpResponse, errorReply } from './replies.ts';
+import {
+  BAD_KEY,
+  badRequestReply,
+  CONTINUE_RESPONSE,
+  conditionFailed,
+  encodeHttpResponse,
+  errorReply,
+} from './replies.ts';
 import { fingerprintedParts, hasIdempotencyKey, rejectionOfRequestId } from './request-ids.ts';
 import {
   acceptsRequestId,
@@ -21,7 +28,7 @@ import {
 } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
-import { isValidConditionHeader, readTimeToLive, readUint64 } from './values.ts';
+import { FLAGS_RULE, isValidConditionHeader, readFlags, readTimeToLive, readUint64 } from './values.ts';
 
 /**
  * The wire format of the HTTP API.
@@ -107,6 +114,8 @@ export class HttpParser<User = unknown> extends Request {
   failedUser: string | null = null;
   /** Called for a write that has an `Idempotency-Key` header, but no request ID. */
   onIdempotencyKeyIgnored: (head: RequestHead) => void = () => {};
+  /** Returns the response to `GET /data`. */
+  dataPage: () => Buffer = () => NO_ROUTE;
   readonly #accessGuard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
@@ -268,11 +277,14 @@ export class HttpParser<User = unknown> extends Request {
       case 'deleteItem':
         return this.#readDelete(consumed);
       case 'listItems':
-        return this.#readListing(head, query, consumed);
+      case 'listLocks':
+        return this.#readListing(head, query, operation.id === 'listLocks', consumed);
       case 'transact':
         return ifMatch + ifNoneMatch === ''
           ? this.#readTransaction(head, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
+      case 'getDataPage':
+        return this.replyWith(this.dataPage(), consumed);
       case 'describe':
         return this.replyWith(OPENAPI_RESPONSE, consumed);
     }
@@ -328,7 +340,9 @@ export class HttpParser<User = unknown> extends Request {
     if (!keepsTtl && keepTtl !== 'false') return this.replyWith(BAD_KEEP_TTL, consumed);
     const exptimeSeconds = ttl === undefined ? 0 : readTimeToLive(ttl, this.#nowMs());
     if (exptimeSeconds === null) return this.replyWith(BAD_TTL, consumed);
-    this.flags = 0;
+    const flags = readFlags(query.get('flags') ?? '0');
+    if (flags === null) return this.replyWith(BAD_FLAGS, consumed);
+    this.flags = flags;
     this.exptimeSeconds = exptimeSeconds;
     this.argHigh = 0;
     this.argLow = 0;
@@ -379,12 +393,11 @@ export class HttpParser<User = unknown> extends Request {
     return null;
   }
 
-  #readListing({ fields, isHttp10 }: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
-    const [key, from] = ['prefix', 'from'].map((name) => Buffer.from(query.get(name) ?? '', 'latin1'));
-    if (key === undefined || from === undefined || Math.max(key.length, from.length) > KEY_BYTES_MAX) {
-      return this.replyWith(BAD_KEY, consumed);
-    }
-    const isStream = !this.responseOptions.isHead && prefersEventStream(fields.get('accept') ?? '');
+  #readListing(head: RequestHead, query: ReadonlyMap<string, string>, isLocksOnly: boolean, consumed: number): number {
+    const { fields, isHttp10 } = head;
+    const isStream = !isLocksOnly && !this.responseOptions.isHead && prefersEventStream(fields.get('accept') ?? '');
+    const listing = readListing(query, head.query, isStream);
+    if (Buffer.isBuffer(listing)) return this.replyWith(listing, consumed);
     this.responseOptions = {
       ...this.responseOptions,
       isStream,
@@ -392,8 +405,7 @@ export class HttpParser<User = unknown> extends Request {
       closesConnection: isStream || this.responseOptions.closesConnection,
     };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
-    const listing: ListingRequest = { kind: 'listing', key, from, position, isExact: false };
-    return this.complete(isStream ? Command.follow : Command.list, consumed, listing);
+    return this.complete(isStream ? Command.follow : Command.list, consumed, { ...listing, position, isLocksOnly });
   }
 
   #readTransaction({ fields }: RequestHead, consumed: number): number {
@@ -454,7 +466,8 @@ const HEAD_TOO_LONG = errorReply({
 const NO_ROUTE = errorReply({
   status: 404,
   error: 'no route matches this path',
-  remedy: 'GET /openapi.json describes all requests.',
+  remedy: 'GET /openapi.json describes all requests. In a browser, open /data.',
+  reason: 'UNKNOWN_ROUTE',
 });
 const TOO_LARGE = errorReply({
   status: 413,
@@ -475,10 +488,6 @@ const BAD_CHUNKS = badRequestReply(
   'Send the length of each chunk in hexadecimal, and end each line with CRLF.',
 );
 const UNEXPECTED_BODY = badRequestReply('this request must not have a body');
-const BAD_KEY = badRequestReply(
-  `a key must be 1 to ${KEY_BYTES_MAX} bytes long, and each % in a path must be followed by two hexadecimal digits`,
-  'Percent-encode the key, as encodeURIComponent does.',
-);
 const BAD_CONDITION = badRequestReply(
   'the If-Match or If-None-Match header is invalid for this request',
   'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
@@ -500,6 +509,7 @@ const TOO_LARGE_TO_WAIT = errorReply({
   error: `a request that waits can have a value of at most ${WAITING_VALUE_BYTES_MAX} bytes`,
   remedy: 'Keep the data in another item than the lock.',
 });
+const BAD_FLAGS = badRequestReply(FLAGS_RULE, 'Omit it unless a memcached client needs it.');
 const BAD_TTL = badRequestReply(
   'ttl must be a positive integer number of seconds',
   'Omit it for an item that does not expire.',

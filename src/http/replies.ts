@@ -3,6 +3,7 @@
  * adds the headers that depend on the request.
  */
 import type { ErrorReason } from '../base/errors.ts';
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 
 /**
  * The reason phrase of each status and, for errors, the machine-readable code. Codes have the same meaning as in the
@@ -28,7 +29,7 @@ const STATUSES = {
 type Status = keyof typeof STATUSES;
 
 /** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
-type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UPGRADE_NEEDED';
+type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UPGRADE_NEEDED' | 'UNKNOWN_ROUTE';
 
 interface HttpErrorDetails {
   readonly status: Status;
@@ -81,6 +82,10 @@ export function outcomeUnknownReply(why: string): Buffer {
 /** The interim response to `Expect: 100-continue`. */
 export const CONTINUE_RESPONSE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const NODE_STOPPING_REPLY = notDoneReply('the node is stopping', 'connection: close\r\n');
+export const BAD_KEY = badRequestReply(
+  `a key must be 1 to ${KEY_BYTES_MAX} bytes long, and each % in a path must be followed by two hexadecimal digits`,
+  'Percent-encode the key, as encodeURIComponent does.',
+);
 export const ITEM_NOT_FOUND = errorReply({ status: 404, error: 'the item does not exist', remedy: '' });
 /** A write that has succeeded makes its own condition fail, so starting over would apply it twice. */
 export const RESENT_WRITE_HINT = 'If this write was resent without a requestId, an earlier copy may have succeeded.';

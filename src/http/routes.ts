@@ -1,5 +1,6 @@
 import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import { WAIT_MS_MAX } from '../requests/wait.ts';
+import { FLAGS_MAX } from './values.ts';
 
 /** The routes of the HTTP API. The parser dispatches on them, and openapi.ts generates their description. */
 
@@ -15,7 +16,15 @@ export interface Parameter {
 type Parameters = Readonly<Record<string, Parameter>>;
 
 export interface Operation {
-  readonly id: 'getItem' | 'putItem' | 'deleteItem' | 'listItems' | 'transact' | 'describe';
+  readonly id:
+    | 'getItem'
+    | 'putItem'
+    | 'deleteItem'
+    | 'listItems'
+    | 'listLocks'
+    | 'getDataPage'
+    | 'transact'
+    | 'describe';
   readonly summary: string;
   readonly query?: Parameters;
   /** The headers that affect the operation. */
@@ -27,7 +36,7 @@ export interface Operation {
   /** The statuses whose responses have an ETag header. */
   readonly statusesWithEtag?: readonly number[];
   /** The type of the body of a 200. */
-  readonly responseBodyType?: 'bytes' | 'items' | 'committed' | 'description';
+  readonly responseBodyType?: 'bytes' | 'items' | 'locks' | 'page' | 'committed' | 'description';
 }
 
 export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
@@ -51,7 +60,17 @@ const REQUEST_ID_QUERY: Parameters = {
 const REQUEST_ID_REUSED =
   'A different request has used this requestId, and may have taken effect. This one changed nothing.';
 
+const RANGE_QUERY: Parameters = {
+  prefix: { description: 'The key prefix. By default, all items match.' },
+  from: { description: 'The key to start at, in byte order. The `next` path of a page includes it.' },
+};
+const LIMIT: Parameter = {
+  description: 'The maximum number of entries in the page. A page may have fewer, and never has over 1000.',
+  schema: { type: 'integer', minimum: 1 },
+};
+
 export const ITEM_PATH = '/items/';
+export const DATA_PAGE_PATH = '/data';
 
 export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Operation>>>>> = {
   [`${ITEM_PATH}{key}`]: {
@@ -96,6 +115,10 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
           isExemptFromFingerprint: true,
         },
         ...REQUEST_ID_QUERY,
+        flags: {
+          description: 'The flags from which memcached clients tell how to decode the value. Defaults to 0.',
+          schema: { type: 'integer', minimum: 0, maximum: FLAGS_MAX },
+        },
       },
       fields: {
         'If-Match': IF_MATCH,
@@ -124,9 +147,18 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       id: 'listItems',
       summary: 'List or follow the items whose keys start with a prefix',
       query: {
-        prefix: { description: 'The key prefix. By default, all items match.' },
-        from: { description: 'The key to start at, in byte order. The `next` path of a page includes it.' },
+        ...RANGE_QUERY,
         position: { description: 'For a stream: the event id to resume from, like Last-Event-ID.' },
+        limit: LIMIT,
+        values: { description: 'With false, the items have no values.', schema: { type: 'boolean' } },
+        separator: {
+          description:
+            'Keys that contain this after the prefix are not listed. Each deeper level is in `prefixes` once.',
+        },
+        key: {
+          description: 'Reads these items, and omits the missing ones. Not with prefix, from or separator.',
+          schema: { type: 'array', items: { type: 'string' } },
+        },
       },
       fields: {
         Accept: {
@@ -139,6 +171,15 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         200: 'A snapshot of up to 1000 items and the path of the next page, or an event stream.',
       },
       responseBodyType: 'items',
+    },
+  },
+  '/locks': {
+    GET: {
+      id: 'listLocks',
+      summary: 'List the held locks whose keys start with a prefix',
+      query: { ...RANGE_QUERY, limit: LIMIT },
+      responses: { 200: 'Up to 1000 locks, and the path of the next page.' },
+      responseBodyType: 'locks',
     },
   },
   '/transactions': {
@@ -156,6 +197,14 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         507: 'A quota is full. Nothing was changed. A full store gives 409 with the reason outOfMemory.',
       },
       responseBodyType: 'committed',
+    },
+  },
+  [DATA_PAGE_PATH]: {
+    GET: {
+      id: 'getDataPage',
+      summary: 'Get the page that browses and edits items through this API',
+      responses: { 200: 'An HTML page.' },
+      responseBodyType: 'page',
     },
   },
   '/openapi.json': {

@@ -12,11 +12,11 @@ import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { findMisplacedField } from './misplaced-fields.ts';
-import { readTimeToLive, readUint64 } from './values.ts';
+import { FLAGS_RULE, readFlags, readTimeToLive, readUint64 } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
-type Field = 'value' | 'ttl' | 'cas' | 'by' | 'keepTtl';
+type Field = 'value' | 'ttl' | 'cas' | 'by' | 'keepTtl' | 'flags';
 
 interface OperationTraits {
   readonly op: Op;
@@ -32,16 +32,16 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
     op: Op.set,
     command: Command.set,
     requiredFields: ['value'],
-    optionalFields: ['ttl', 'keepTtl'],
+    optionalFields: ['ttl', 'keepTtl', 'flags'],
     keepingTtl: { op: Op.putKeepTtl, command: Command.putKeepTtlOrFail },
   },
-  add: { op: Op.add, command: Command.add, requiredFields: ['value'], optionalFields: ['ttl'] },
-  replace: { op: Op.replace, command: Command.replace, requiredFields: ['value'], optionalFields: ['ttl'] },
+  add: { op: Op.add, command: Command.add, requiredFields: ['value'], optionalFields: ['ttl', 'flags'] },
+  replace: { op: Op.replace, command: Command.replace, requiredFields: ['value'], optionalFields: ['ttl', 'flags'] },
   cas: {
     op: Op.cas,
     command: Command.cas,
     requiredFields: ['value', 'cas'],
-    optionalFields: ['ttl', 'keepTtl'],
+    optionalFields: ['ttl', 'keepTtl', 'flags'],
     keepingTtl: { op: Op.casKeepTtl, command: Command.casKeepTtlOrFail },
   },
   delete: { op: Op.delete, command: Command.delete },
@@ -128,6 +128,8 @@ function fillScratchCommand(
   const neverExpires = fields['ttl'] === undefined && !requiredFields.includes('ttl');
   const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return 'ttl must be a positive integer number of seconds';
+  const flags = fields['flags'] === undefined ? 0 : readFlags(toDecimalString(fields['flags']));
+  if (flags === null) return FLAGS_RULE;
   const name = requiredFields.includes('cas') ? 'cas' : 'by';
   // Only a missing field has a default. Null is how `JSON.stringify` writes NaN.
   const { cas, by = 1 } = fields;
@@ -136,7 +138,7 @@ function fillScratchCommand(
   if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
   scratchCommand
     .begin(op, Buffer.concat([key, value]), 0, key.length)
-    .setStorageFields(0, ttl, key.length, key.length + value.length);
+    .setStorageFields(flags, ttl, key.length, key.length + value.length);
   if (requiredFields.includes('cas') || optionalFields.includes('by')) scratchCommand.setArg(number.high, number.low);
   return null;
 }

@@ -1,5 +1,4 @@
 import { previewValue } from '../base/errors.ts';
-import { encodeKey } from '../memcached/items.ts';
 
 /** Percent-encoding in request targets (RFC 3986). Strings are latin1. */
 
@@ -12,13 +11,18 @@ export function decodeUri(text: string): string | null {
   return text.replace(/%(..)/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
-/** Returns the URL of a listing's next page. */
-export function itemsPageUrl(prefix: Buffer, from: Buffer): string {
-  return `/items?prefix=${encodeKey(prefix.toString('latin1'))}&from=${encodeKey(from.toString('latin1'))}`;
-}
+/** The only parameter that may be repeated. */
+const KEY_PARAMETER = 'key';
 
-/** Returns the parameters of a query, or an error message. As in HTML forms, `+` is a space. */
-export function readQuery(query: string, known: readonly string[]): ReadonlyMap<string, string> | string {
+/**
+ * Returns the parameters of a query, or an error message. As in HTML forms, `+` is a space.
+ * @param keys receives the values of the parameter `key`
+ */
+export function readQuery(
+  query: string,
+  known: readonly string[],
+  keys?: string[],
+): ReadonlyMap<string, string> | string {
   const found = new Map<string, string>();
   for (const pair of query.split('&').filter(Boolean)) {
     const equals = pair.indexOf('=');
@@ -28,9 +32,10 @@ export function readQuery(query: string, known: readonly string[]): ReadonlyMap<
       const others = known.length === 0 ? 'this route has no parameters' : `valid parameters are ${known.join(', ')}`;
       return `the parameter ${previewValue(name)} is unknown: ${others}`;
     }
-    if (found.has(name)) return `the parameter ${name} appears more than once`;
+    if (found.has(name) && name !== KEY_PARAMETER) return `the parameter ${name} appears more than once`;
     if (value === null) return `the parameter ${name} has a % that is not followed by two hexadecimal digits`;
     found.set(name, value);
+    if (name === KEY_PARAMETER) keys?.push(value);
   }
   return found;
 }

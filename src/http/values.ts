@@ -9,6 +9,14 @@ export function readUint64(text: string): Uint64Field | null {
   return number.read(Buffer.from(text), 0, text.length) ? number : null;
 }
 
+/** memcached stores 32 bits. */
+export const FLAGS_MAX = 0xffff_ffff;
+export const FLAGS_RULE = `flags must be an integer from 0 to ${FLAGS_MAX}`;
+
+export function readFlags(text: string): number | null {
+  return /^\d{1,10}$/.test(text) && Number(text) <= FLAGS_MAX ? Number(text) : null;
+}
+
 /** Keeps the expiration time representable. */
 const TTL_SECONDS_MAX = 1e10;
 

@@ -52,6 +52,7 @@ export function readListing(
     if (letter === argument) value = flag.slice(1);
     else if (letter === numberFlag && NUMBER_PATTERN.test(flag.slice(1))) number = Number(flag.slice(1));
     else if (letter === 'W' && command === Command.follow) turn = parseWait(flag.slice(1));
+    else if (flag === 'l' && command === Command.list) shown += letter;
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
@@ -74,6 +75,7 @@ export function readListing(
     from,
     position,
     ...(turn && { turn }),
+    ...(shown.includes('l') && { isLocksOnly: true }),
     ...(number !== null && (numberFlag === 'I' ? { id: number } : { itemsMax: number })),
   });
 }

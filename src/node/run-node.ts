@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { hostAndPort, isLoopback, isThisMachine } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
@@ -334,7 +335,8 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
 }
 
 function httpOptionsOf({ httpOrigins = [] }: Config, node: NodeConfig, port: number) {
-  return { host: listenHost(node, 'http'), port, ownHost: node.host, origins: httpOrigins };
+  const readDataPage = () => readFileSync(packageFile('dist/data.html'));
+  return { host: listenHost(node, 'http'), port, ownHost: node.host, origins: httpOrigins, readDataPage };
 }
 
 /** All ports that use TLS share one certificate. */

@@ -48,6 +48,13 @@ export interface ListingRequest {
   readonly turn?: WaitRequest;
   /** Limits a page of a `list` further. */
   readonly itemsMax?: number;
+  /** Keys that have this after the prefix are not listed. Their start, up to and including it, is listed once. */
+  readonly separator?: Buffer;
+  /** Lists these items, in this order, instead of those with the prefix. */
+  readonly namedKeys?: readonly Buffer[];
+  readonly isLocksOnly?: boolean;
+  /** HTTP's `values=false`. */
+  readonly omitsValues?: boolean;
 }
 
 export type SessionRequest = { readonly kind: 'session' } & (

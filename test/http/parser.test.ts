@@ -42,7 +42,7 @@ const REQUESTS: readonly (readonly [sent: string, read: string])[] = [
   [`PATCH /items/a HTTP/1.1\r\n${HOST}\r\n`, '405'],
   [`GET /nothing HTTP/1.1\r\n${HOST}\r\n`, '404'],
   [`GET /items?&prefi%78=a& HTTP/1.1\r\n${HOST}\r\n`, 'list a  null'],
-  [`GET /items?limit=5 HTTP/1.1\r\n${HOST}\r\n`, '400'],
+  [`GET /items?count=5 HTTP/1.1\r\n${HOST}\r\n`, '400'],
   [`PUT /items/a?ttl=0 HTTP/1.1\r\n${HOST}Content-Length: 1\r\n\r\n1`, '400'],
   [`GET /items/%4 HTTP/1.1\r\n${HOST}\r\n`, '400'],
   [`GET /items?position=7f-1 HTTP/1.1\r\n${HOST}Accept: text/event-stream\r\n\r\n`, 'follow   7f-1 last'],

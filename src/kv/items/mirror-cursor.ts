@@ -27,6 +27,8 @@ export interface ItemWriter {
   restart(): void;
 }
 
+export type ListingWriter = Pick<ItemWriter, 'isFull' | 'onExpiredItemSkipped' | 'item'>;
+
 const LOWEST_KEY = Buffer.alloc(0);
 const keyScratchBuffer = Buffer.alloc(KEY_BYTES_MAX);
 
@@ -158,7 +160,7 @@ export function writeSelectedItems(
   selection: KeySelection,
   from: Buffer,
   timeMs: number,
-  writer: ItemWriter,
+  writer: ListingWriter,
 ): Buffer | null {
   const { key, isExact } = selection;
   if (isExact) {

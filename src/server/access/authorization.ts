@@ -100,10 +100,12 @@ function checkKey(bytes: Buffer, start: number, end: number, grants: Grants, acc
  * @param selection null for all keys
  */
 export function checkSelection(
-  selection: Pick<ListingRequest, 'key' | 'isExact'> | null,
+  selection: Pick<ListingRequest, 'key' | 'isExact' | 'namedKeys'> | null,
   grants: Grants,
   access: KeyAccess,
 ): MissingPermission | null {
+  if (selection?.namedKeys !== undefined)
+    return selection.namedKeys.map((key) => checkKey(key, 0, key.length, grants, access)).find(Boolean) ?? null;
   const key = selection?.key ?? EMPTY_REPLY;
   const missing = checkKey(key, 0, key.length, grants, access);
   if (missing === null || selection?.isExact) return missing;

@@ -2,6 +2,7 @@ import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import type { RequestHead } from '../../http/head.ts';
 import { type AccessGuard, FailedLogin } from '../../http/parser.ts';
 import { errorReply } from '../../http/replies.ts';
+import { DATA_PAGE_PATH } from '../../http/routes.ts';
 import { authenticateHeader, type Credentials, parseBasicAuth, type User, WRONG_LOGIN } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
@@ -10,6 +11,7 @@ export interface HttpAccess {
   readonly ownHost: string;
   /** The origins whose web pages may send requests, such as `https://shop.example`. */
   readonly origins: readonly string[];
+  readonly readDataPage?: () => Buffer;
 }
 
 const ORIGIN_NOT_ALLOWED = errorReply({
@@ -34,8 +36,8 @@ const LOGIN_WRONG = errorReply({ status: 401, ...WRONG_LOGIN, fields: LOGIN_CHAL
 
 /**
  * Checks the origin, the host and the password of each request. Requests from web pages are accepted only from the
- * configured origins. The Host header is checked too, because a page can make this port look same-origin through DNS
- * rebinding.
+ * configured origins and the data page. The Host header is checked too, because a page can make this port look
+ * same-origin through DNS rebinding.
  */
 export function createAccessGuard(
   access: HttpAccess,
@@ -49,7 +51,7 @@ export function createAccessGuard(
   const check = (head: RequestHead): User | null | Buffer | FailedLogin => {
     const { method, fields } = head;
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
-    if (isOfPage && originOf(head) === '') return ORIGIN_NOT_ALLOWED;
+    if (isOfPage && originOf(head) === '' && !isSameOrigin(head) && !isLinkToDataPage(head)) return ORIGIN_NOT_ALLOWED;
     const host = fields.get('host');
     if (!names.some((name) => isOwnHostHeader(host, name))) return HOST_NOT_ALLOWED;
     // Browsers send no credentials with a CORS preflight.
@@ -64,4 +66,22 @@ export function createAccessGuard(
     return new FailedLogin(login?.user ?? '', login === null ? LOGIN_REQUIRED : LOGIN_WRONG);
   };
   return { originOf, check };
+}
+
+/**
+ * Whether the page came from this very port, which serves none but the data page. `Host` must have a port: a proxy may
+ * have dropped it, and the site on that machine's default port would then match.
+ */
+function isSameOrigin({ fields }: RequestHead): boolean {
+  const host = /^https?:\/\/(.+:\d+)$/.exec(fields.get('origin') ?? '')?.[1];
+  return (
+    host !== undefined &&
+    host === fields.get('host') &&
+    (fields.get('sec-fetch-site') ?? 'same-origin') === 'same-origin'
+  );
+}
+
+/** Any site may link to the page, which tells that site nothing. */
+function isLinkToDataPage({ method, path, fields }: RequestHead): boolean {
+  return method === 'GET' && path === DATA_PAGE_PATH && fields.get('sec-fetch-dest') === 'document';
 }

@@ -1,7 +1,10 @@
 import { isUtf8 } from 'node:buffer';
+import { LOCK_ID_PREFIX_BYTES } from '../../base/lock-id.ts';
 import { CHUNK_END, chunkHeader, LAST_CHUNK } from '../../http/chunks.ts';
-import { itemsPageUrl } from '../../http/uri.ts';
+import { nextPageUrl } from '../../http/listings.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
+import { ttlSecondsLeft } from '../../memcached/items.ts';
+import type { LockWaiters } from '../../replica/lock-waiters.ts';
 import type { ListingRequest } from '../../requests/arguments.ts';
 import { Page, type PageChunk, type PageFormat, totalChunkBytes } from '../requests/page.ts';
 
@@ -31,21 +34,17 @@ const LINE_SEPARATOR_LAST_BYTE = 0xa8;
 
 /** Encodes items as JSON directly from their bytes. A string per key and value would dominate the cost. */
 abstract class JsonItems extends Page {
-  /** The CAS value is a string, because it may exceed the precision of a JavaScript number. */
-  protected writeJson({
-    segment,
-    keyOffset: keyAt,
-    valueOffset: valueAt,
-    valueLength,
-    largeValue,
-    cas,
-  }: StoredItem): void {
+  /** Leaves the object open. The CAS value is a string, because it may exceed the precision of a JavaScript number. */
+  protected beginObject({ segment, keyOffset, valueOffset, cas }: StoredItem, casName = 'cas'): void {
     this.write('{');
-    this.writeField('key', segment.bytes, keyAt, valueAt);
-    this.write(`,"cas":"${cas}",`);
+    this.writeField('key', segment.bytes, keyOffset, valueOffset);
+    this.write(`,"${casName}":"${cas}"`);
+  }
+
+  protected writeValue({ segment, valueOffset, valueLength, largeValue }: StoredItem): void {
+    this.write(',');
     if (largeValue !== null) this.writeField('value', largeValue.bytes, 0, valueLength);
-    else this.writeField('value', segment.bytes, valueAt, valueAt + valueLength);
-    this.write('}');
+    else this.writeField('value', segment.bytes, valueOffset, valueOffset + valueLength);
   }
 
   /** Binary data is written as base64, with `Base64` appended to the field name. */
@@ -83,23 +82,54 @@ abstract class JsonItems extends Page {
 
 /** A page of a listing, as one JSON document. */
 export class JsonPage extends JsonItems {
-  readonly #prefix: Buffer;
-  #hasWrittenOpening = false;
+  readonly #listing: ListingRequest;
+  readonly #nowMs: number;
+  readonly #waiters: LockWaiters;
+  #hasEntries = false;
 
-  constructor({ key }: ListingRequest) {
+  constructor(listing: ListingRequest, nowMs: number, waiters: LockWaiters) {
     super(JSON_BYTES_MAX);
-    this.#prefix = key;
+    this.#listing = listing;
+    this.#nowMs = nowMs;
+    this.#waiters = waiters;
+    this.write(listing.isLocksOnly ? '{"locks":[' : '{"items":[');
   }
 
   end(next: Buffer | null): void {
-    const target = next === null ? null : itemsPageUrl(this.#prefix, next);
-    this.write(`${this.#hasWrittenOpening ? '\n' : '{"items":['}],"next":${JSON.stringify(target)}}\n`);
+    this.write(this.#hasEntries ? '\n]' : ']');
+    if (this.#listing.separator) this.#writeFolders();
+    this.write(`,"next":${JSON.stringify(next && nextPageUrl(this.#listing, next))}}\n`);
   }
 
   protected writeItem(item: StoredItem): void {
-    this.write(this.#hasWrittenOpening ? ',\n' : '{"items":[\n');
-    this.writeJson(item);
-    this.#hasWrittenOpening = true;
+    this.write(this.#hasEntries ? ',\n' : '\n');
+    this.#hasEntries = true;
+    const ttl = Number.isFinite(item.expiresAtMs) ? ttlSecondsLeft(item.expiresAtMs, this.#nowMs) : null;
+    if (this.#listing.isLocksOnly) {
+      const { bytes } = item;
+      this.beginObject(item, 'token');
+      this.write(',');
+      this.writeField('label', bytes, Math.min(LOCK_ID_PREFIX_BYTES, bytes.length), bytes.length);
+      this.write(`,"ttl":${ttl},"waiters":${this.#waiters.queueLength(item.key)}}`);
+    } else {
+      this.beginObject(item);
+      if (!this.#listing.omitsValues) this.writeValue(item);
+      // These do not count toward the page's size, so that a listing that fits into one page in 1.1.0 still does.
+      this.output.latin1(`,"size":${item.valueLength},"ttl":${ttl},"flags":${item.flags}`);
+      this.write('}');
+    }
+  }
+
+  #writeFolders(): void {
+    const texts: string[] = [];
+    const encoded: string[] = [];
+    for (const folder of this.folders) {
+      // `JSON.stringify` leaves the bytes of UTF-8 as they are.
+      if (isText(byteClassesIn(folder, 0, folder.length), folder)) texts.push(folder.toString('latin1'));
+      else encoded.push(folder.toString('base64'));
+    }
+    this.write(`,"prefixes":${JSON.stringify(texts)}`);
+    if (encoded.length > 0) this.write(`,"prefixesBase64":${JSON.stringify(encoded)}`);
   }
 
   // A listing is a snapshot, so it has no changes or positions.
@@ -146,8 +176,9 @@ class EventPage extends JsonItems {
 
   protected writeItem(item: StoredItem): void {
     this.write('data: ');
-    this.writeJson(item);
-    this.write('\n\n');
+    this.beginObject(item);
+    this.writeValue(item);
+    this.write('}\n\n');
   }
 
   protected writeDeleted(key: string): void {

@@ -260,7 +260,8 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
 
 function writeListing(slot: Slot, context: ReplyContext): boolean {
   if (!hasPage(slot)) {
-    const parts = buildListingPage(slot, context, (listing) => new JsonPage(listing));
+    const { lockWaiters } = context.replica;
+    const parts = buildListingPage(slot, context, (listing, nowMs) => new JsonPage(listing, nowMs, lockWaiters));
     if (parts === null) return false;
     writeHead(slot, '200 OK\r\n', context);
     context.output.latin1(`${JSON_HEADERS}content-length: ${totalChunkBytes(parts)}\r\n\r\n`);

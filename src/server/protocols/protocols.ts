@@ -1,4 +1,5 @@
 import type { RateLimitedLog } from '../../base/logger.ts';
+import { dataPageResponder } from '../../http/data-page.ts';
 import type { UserDirectory } from '../../memcached/login.ts';
 import type { Credentials, User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
@@ -33,6 +34,7 @@ export function createProtocols(
   const httpPort = createHttpProtocol(limits, createAccessGuard(httpAccess, credentials, counters), () =>
     clock.wallMs(),
   );
+  if (httpAccess.readDataPage) httpPort.parser.dataPage = dataPageResponder(httpAccess.readDataPage);
   warnOfIdempotencyKeys(httpPort.parser, log);
   return { clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)), httpPort };
 }

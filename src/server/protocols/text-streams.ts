@@ -3,6 +3,7 @@ import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import { encodeKey, ttlSecondsLeft } from '../../memcached/items.ts';
 import { writeDeletedItem, writeListedItem } from '../../memcached/listings.ts';
+import type { LockWaiters } from '../../replica/lock-waiters.ts';
 import { COPIED_VALUE_BYTES_MAX } from '../../requests/output.ts';
 import { Page, type PageFormat } from '../requests/page.ts';
 import type { SharedFormat } from '../streams/shared-subscriptions.ts';
@@ -28,11 +29,14 @@ export const SHARED_FORMAT: SharedFormat = {
 export class LinePage extends Page {
   readonly #flags: string;
   readonly #nowMs: number;
+  readonly #waiters: LockWaiters | undefined;
 
-  constructor(flags: string, nowMs: number) {
+  /** @param waiters only for a listing of locks */
+  constructor(flags: string, nowMs: number, waiters?: LockWaiters) {
     super();
     this.#flags = flags;
     this.#nowMs = nowMs;
+    this.#waiters = waiters;
   }
 
   position(position: string): void {
@@ -45,6 +49,7 @@ export class LinePage extends Page {
 
   protected writeItem(item: StoredItem): void {
     writeListedItem(this.output, this.#flags, item, this.#nowMs);
+    if (this.#waiters) this.output.writeFlagAndNumber('w', this.#waiters.queueLength(item.key));
     this.output.bytes(LINE_END);
     if (this.#flags.includes('v')) this.#writeValue(item);
   }

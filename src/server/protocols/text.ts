@@ -189,7 +189,8 @@ function writeDump(slot: Slot, format: DumpFormat, context: ReplyContext): boole
 
 function writePage(slot: Slot, context: ReplyContext): boolean {
   const { flags } = replyOptionsOf(slot);
-  if (!hasPage(slot) && buildListingPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs)) === null)
+  const waiters = argumentOf(slot, 'listing').isLocksOnly ? context.replica.lockWaiters : undefined;
+  if (!hasPage(slot) && buildListingPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs, waiters)) === null)
     return false;
   return sendPage(slot, context);
 }

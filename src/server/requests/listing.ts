@@ -1,6 +1,8 @@
-import { ensureKeyOrder, findResumeKey, writeSelectedItems } from '../../kv/items/mirror-cursor.ts';
+import { writeItemsAndFolders } from '../../kv/items/folders.ts';
+import { ensureKeyOrder, findResumeKey } from '../../kv/items/mirror-cursor.ts';
 import type { ListingRequest } from '../../requests/arguments.ts';
 import { argumentOf } from '../../requests/arguments.ts';
+import { isListedLock, ListingSurvey } from './listing-survey.ts';
 import { type Page, type PageChunk, totalChunkBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
 import type { Slot } from './slots.ts';
@@ -9,29 +11,34 @@ import type { Slot } from './slots.ts';
 
 /**
  * Encodes the page and keeps it in `slot.progress`. Returns its parts, or null if the time slice has ended while the
- * keys are still being sorted.
+ * keys are still being sorted or surveyed.
  */
 export function buildListingPage(
   slot: Slot,
   context: ReplyContext,
   createPage: (listing: ListingRequest, nowMs: number) => Page,
 ): readonly PageChunk[] | null {
-  const { progress } = slot;
   const listing = argumentOf(slot, 'listing');
   const { store, timeMs } = context.replica.view;
+  if (listing.isLocksOnly || listing.separator) slot.progress ??= new ListingSurvey(listing, listing.from);
+  const { progress } = slot;
+  const survey = progress?.kind === 'survey' ? progress : undefined;
   // A single key is no more work than a `get`.
-  if (!listing.isExact) {
-    do if (!context.continueOrYield()) return null;
-    while (!ensureKeyOrder(store, listing));
-  }
+  const isCheap = listing.isExact && listing.namedKeys === undefined;
+  do if (!isCheap && !context.continueOrYield()) return null;
+  while (!ensureKeyOrder(store, listing) || survey?.step(store, timeMs) === false);
   const page = createPage(listing, Math.max(timeMs, context.nowMs));
   if (listing.itemsMax !== undefined) page.lowerItemsMax(listing.itemsMax);
   const from =
     progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
-  const next = writeSelectedItems(store, listing, from, timeMs, page);
+  const keys = listing.isLocksOnly ? survey?.lockKeys : listing.namedKeys;
+  const next = keys
+    ? (writeNamedItems(keys, listing, context, page) ?? survey?.nextKey ?? null)
+    : writeItemsAndFolders(store, listing, from, timeMs, page);
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
   if (next !== null && page.isEmpty) {
-    slot.progress = { kind: 'scan', passed: { nextKey: next, changeOffset: store.changes.end } };
+    const passed = { nextKey: next, changeOffset: store.changes.end };
+    slot.progress = listing.isLocksOnly ? new ListingSurvey(listing, next) : { kind: 'scan', passed };
     return buildListingPage(slot, context, createPage);
   }
   page.end(next);
@@ -39,6 +46,23 @@ export function buildListingPage(
   slot.progress = { kind: 'page', parts, partCount: 0 };
   slot.chargeMemory(totalChunkBytes(parts));
   return parts;
+}
+
+/** Returns the first key that does not fit into the page, if any. */
+function writeNamedItems(
+  keys: readonly Buffer[],
+  listing: ListingRequest,
+  context: ReplyContext,
+  page: Page,
+): Buffer | null {
+  const { store, timeMs } = context.replica.view;
+  for (const key of keys) {
+    const item = store.find(key, 0, key.length);
+    if (item === undefined || item.expiresAtMs <= timeMs || (listing.isLocksOnly && !isListedLock(item))) continue;
+    if (page.isFull) return key;
+    page.item(item);
+  }
+  return null;
 }
 
 export function hasPage({ progress }: Slot): boolean {

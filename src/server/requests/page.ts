@@ -6,7 +6,7 @@ import { Output } from '../../requests/output.ts';
 /** A page is encoded without interruption, and kept until it is sent. 1 MiB takes about a millisecond. */
 export const PAGE_BYTES_MAX = 1024 * 1024;
 /** This many small items take less time to encode than a page of the maximum size. */
-const PAGE_ITEMS_MAX = 1000;
+export const PAGE_ITEMS_MAX = 1000;
 /** The minimum cost of an item, so that skipping many expired items also ends a page. */
 const PER_ITEM_OVERHEAD_BYTES = 64;
 
@@ -46,6 +46,8 @@ export abstract class Page implements ItemWriter {
   isEmpty = true;
   bytesMax = PAGE_BYTES_MAX;
   protected readonly output = scratchOutput;
+  /** The subclass writes these at the end. */
+  protected readonly folders: Buffer[] = [];
   #parts: PageChunk[] = [];
   #countedBytes = 0;
   /** The part of `#countedBytes` that reports changes. */
@@ -86,6 +88,13 @@ export abstract class Page implements ItemWriter {
     this.#countedBytes += PER_ITEM_OVERHEAD_BYTES;
     this.writeItem(item);
     this.endFullPart();
+  }
+
+  folder(prefix: Buffer): void {
+    this.isEmpty = false;
+    this.#itemsLeft--;
+    this.#countedBytes += PER_ITEM_OVERHEAD_BYTES + prefix.length;
+    this.folders.push(prefix);
   }
 
   changed(key: string, item: StoredItem | null): void {

@@ -12,6 +12,7 @@ import { RequestTrace } from '../diagnostics/request-trace.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import type { RequestWindow } from '../sharing/request-window.ts';
+import type { ListingSurvey } from './listing-survey.ts';
 import { bytesSharedWithStore, type PageChunk } from './page.ts';
 
 /**
@@ -60,6 +61,7 @@ type ReplyProgress =
   | { readonly kind: 'dump'; readonly entries: Iterator<[string, Item]>; itemCount: number }
   /** A listing has found only expired items so far. */
   | { readonly kind: 'scan'; readonly passed: ScanProgress }
+  | ListingSurvey
   | { readonly kind: 'page'; readonly parts: readonly PageChunk[]; partCount: number };
 
 /**

@@ -190,7 +190,10 @@ describe('a listing over HTTP', () => {
     const { ask } = await serveHttp();
     await ask('PUT /items/%FF', { body: Buffer.of(0) });
     const { body } = await ask('GET /items');
-    expect(JSON.parse(body)).toEqual({ items: [{ keyBase64: '/w==', cas: '1', valueBase64: 'AA==' }], next: null });
+    expect(JSON.parse(body)).toEqual({
+      items: [{ keyBase64: '/w==', cas: '1', valueBase64: 'AA==', size: 1, ttl: null, flags: 0 }],
+      next: null,
+    });
   });
 
   it('shows text as it is, and control characters in base64', async () => {
@@ -202,7 +205,9 @@ describe('a listing over HTTP', () => {
       await ask('PUT /items/a%C3%A9', { body: value });
       const { items } = JSON.parse(Buffer.from((await ask('GET /items')).body, 'latin1').toString());
       const shown = texts.includes(value) ? { value } : { valueBase64: Buffer.from(value).toString('base64') };
-      expect(items).toEqual([{ key: 'a\u00e9', cas: expect.any(String), ...shown }]);
+      expect(items).toEqual([
+        { key: 'a\u00e9', cas: expect.any(String), ...shown, size: Buffer.byteLength(value), ttl: null, flags: 0 },
+      ]);
     }
   });
 });
@@ -528,6 +533,16 @@ describe('access over HTTP', () => {
     ['a name that only begins with a configured one', { host: 'kv.example.evil.example:8080' }, 403],
     ['a name that only ends with a configured one', { host: 'evil-kv.example' }, 403],
     ['a page at another port of a configured name', { host: 'kv.example', origin: 'http://kv.example:9090' }, 403],
+    ['the data page', { host: 'localhost:15211', origin: 'https://localhost:15211' }, 200],
+    ['a page at another port of the node', { host: 'localhost:15211', origin: 'http://localhost:3000' }, 403],
+    ["a page at a proxy's default port", { host: '10.0.0.1', origin: 'http://10.0.0.1' }, 403],
+    ['a rebound page that writes', { host: 'evil.example:15211', origin: 'http://evil.example:15211' }, 403],
+    [
+      'a page with another scheme',
+      { host: 'node-1:1', origin: 'http://node-1:1', 'sec-fetch-site': 'cross-site' },
+      403,
+    ],
+    ['a link from another site', { 'sec-fetch-site': 'cross-site', 'sec-fetch-dest': 'document' }, 403],
     ['an image on a page at another port', { host: 'kv.example', 'sec-fetch-site': 'same-site' }, 403],
   ];
   for (const [what, headers, status] of pages) {

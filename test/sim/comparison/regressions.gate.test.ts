@@ -28,7 +28,7 @@ async function runWithFailures(flows: readonly Partial<Flow>[], environment: Par
       pause: null,
       wrapper: null,
     },
-    ...{ fleet: 'uniform', sharesLink: false, faultCount: 1, steadyFlows: [] },
+    ...{ fleet: 'uniform', sharesLink: false, faultCount: 1, steadyFlows: [], carriedShare: null },
     ...environment,
   };
   const outcome = await outsideMicrotask(() => execute(program, [library], 0, GENEROUS_EVENTS_MAX));

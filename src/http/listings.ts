@@ -1,0 +1,68 @@
+/** The queries of `GET /items` and `GET /locks`: how they are read, and how that of the next page is written. */
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { encodeKey } from '../memcached/items.ts';
+import type { ListingRequest } from '../requests/arguments.ts';
+import { BAD_KEY, badRequestReply } from './replies.ts';
+import { readQuery } from './uri.ts';
+
+type Query = ReadonlyMap<string, string>;
+
+const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'key'];
+const RANGE_PARAMETERS = ['prefix', 'from', 'separator'];
+
+const NOT_FOR_STREAMS = badRequestReply(
+  `an event stream accepts none of the parameters ${PAGE_PARAMETERS.join(', ')}`,
+  'Select its items with prefix, or request JSON.',
+);
+const NOT_WITH_KEYS = badRequestReply(
+  `key cannot be combined with any of the parameters ${RANGE_PARAMETERS.join(', ')}`,
+  'Give each key in full.',
+);
+const BAD_LIMIT = badRequestReply('limit must be a positive integer', 'Omit it to get a full page.');
+const BAD_VALUES = badRequestReply('values must be true or false', 'Omit it to get the values.');
+const BAD_SEPARATOR = badRequestReply(
+  `separator must be 1 to ${KEY_BYTES_MAX} bytes long`,
+  'Omit it for a flat listing.',
+);
+
+const bytesOf = (text = ''): Buffer => Buffer.from(text, 'latin1');
+const hasKeyLength = ({ length }: string): boolean => length > 0 && length <= KEY_BYTES_MAX;
+
+/**
+ * Returns the listing, or the response that rejects it.
+ * @param queryText what `query` was read from
+ */
+export function readListing(query: Query, queryText: string, isStream: boolean): ListingRequest | Buffer {
+  const [key, from] = [bytesOf(query.get('prefix')), bytesOf(query.get('from'))];
+  const [limit, values = 'true', separator] = PAGE_PARAMETERS.map((name) => query.get(name));
+  const names: string[] = [];
+  if (query.has('key')) readQuery(queryText, [...query.keys()], names);
+  if (Math.max(key.length, from.length) > KEY_BYTES_MAX || !names.every(hasKeyLength)) return BAD_KEY;
+  if (isStream && PAGE_PARAMETERS.some((name) => query.has(name))) return NOT_FOR_STREAMS;
+  if (names.length > 0 && RANGE_PARAMETERS.some((name) => query.has(name))) return NOT_WITH_KEYS;
+  if (limit !== undefined && !/^[1-9]\d{0,14}$/.test(limit)) return BAD_LIMIT;
+  if (values !== 'true' && values !== 'false') return BAD_VALUES;
+  if (separator !== undefined && !hasKeyLength(separator)) return BAD_SEPARATOR;
+  return {
+    ...{ kind: 'listing', key, from, position: null, isExact: false, omitsValues: values === 'false' },
+    ...(limit !== undefined && { itemsMax: Number(limit) }),
+    ...(separator !== undefined && { separator: bytesOf(separator) }),
+    ...(names.length > 0 && { key: bytesOf(names[0]), isExact: true, namedKeys: [...new Set(names)].map(bytesOf) }),
+  };
+}
+
+/** @param next the first key of the next page */
+export function nextPageUrl(listing: ListingRequest, next: Buffer): string {
+  const { key, namedKeys, separator, itemsMax, omitsValues, isLocksOnly } = listing;
+  const encode = (bytes: Buffer) => encodeKey(bytes.toString('latin1'));
+  // Encoding the usual separators could make a long list of keys exceed the limit that its first request has met.
+  const encodeBriefly = (bytes: Buffer) => encode(bytes).replace(/%(3A|2F|40|2C)/g, decodeURIComponent);
+  const remaining = namedKeys?.slice(namedKeys.indexOf(next)).map((name) => `key=${encodeBriefly(name)}`);
+  const parameters = [
+    ...(remaining ?? [`prefix=${encode(key)}`, `from=${encode(next)}`]),
+    separator && `separator=${encode(separator)}`,
+    itemsMax && `limit=${itemsMax}`,
+    omitsValues && 'values=false',
+  ];
+  return `${isLocksOnly ? '/locks' : '/items'}?${parameters.filter(Boolean).join('&')}`;
+}

@@ -1,0 +1,223 @@
+import { randomUUID } from 'node:crypto';
+import { describe, expect, it, vi } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
+import { lockIdOf } from '../../../src/base/lock-id.ts';
+import { encodeKey } from '../../../src/memcached/items.ts';
+import type { ClientPortOptions } from '../../../src/server/clients/connection-host.ts';
+import { newClient, serveStore } from '../../support/client-port.ts';
+import { FakeReplica } from '../../support/fake-replica.ts';
+import { ask, type HttpRequest } from '../../support/http-client.ts';
+import { createManualClock } from '../../support/manual-clock.ts';
+import { Random } from '../../support/random.ts';
+import { SEED } from '../../support/seed.ts';
+import { basicAuth, credentialsOf } from '../../support/users.ts';
+
+const range = (length: number) => Array.from({ length }, (_, i) => i);
+const toBase64 = (text: string) => Buffer.from(text, 'latin1').toString('base64');
+const fromBase64 = (text: string) => Buffer.from(text, 'base64').toString('latin1');
+const fieldOf = (entry: Record<string, string>, name: string) =>
+  entry[name] ?? fromBase64(entry[`${name}Base64`] ?? '');
+const lockValue = (label: string) => `${lockIdOf(randomUUID())}${label && ` ${label}`}`;
+
+/** All strings are latin1, and so compare as bytes do. */
+async function serve(options: Partial<ClientPortOptions> = {}) {
+  const time = createManualClock();
+  const readDataPage = () => Buffer.from('<!doctype html>');
+  const http = { host: '127.0.0.1', port: 0, ownHost: 'localhost', origins: [], readDataPage };
+  const clock = { ...systemClock, wallMs: time.clock.wallMs };
+  const { server, port, replica } = await serveStore({}, new FakeReplica({ clock }), { http, clock, ...options });
+  const send = (what: string, request?: HttpRequest) => ask(server.httpPort ?? 0, what, request);
+  const get = async (path: string) => JSON.parse((await send(`GET ${path}`)).body);
+  async function store(items: readonly { key: string; value?: string; ttl?: number | undefined; flags?: number }[]) {
+    const all = items.map(({ key, value = '', ...rest }) => ({ op: 'set', keyBase64: toBase64(key), value, ...rest }));
+    while (all.length > 0) {
+      const body = JSON.stringify({ operations: all.splice(0, 1000) });
+      expect((await send('POST /transactions', { body })).status).toBe(200);
+    }
+  }
+  async function pagesOf(path: string) {
+    const pages = [await get(path)];
+    while (pages.at(-1).next) pages.push(await get(pages.at(-1).next));
+    return pages;
+  }
+  return { time, port, replica, send, get, store, pagesOf };
+}
+
+it.each(range(4))('listings agree with a model of random keys (%i)', async (run) => {
+  const random = new Random(SEED, run);
+  const { time, store, pagesOf } = await serve();
+  const textOf = (length: number) =>
+    range(length)
+      .map(() => random.pick(['a', 'b', ':', ':', ';', '/', '\xff', '\0', '+', '"', '\xc3\xa9']))
+      .join('');
+  const keys = [...new Set(range(run === 0 ? 2_500 : 200).map(() => textOf(1 + random.below(6))))].sort();
+  const items = keys.map((key) => {
+    const label = random.pick([null, null, '', 'web 1']);
+    const value = label === null ? 'x'.repeat(random.below(50)) : lockValue(label);
+    return { key, value, label, ttl: random.pick([undefined, 1, 62]), flags: random.pick([0, 2, 2 ** 32 - 1]) };
+  });
+  await store(items.map(({ label, ...item }) => item));
+  time.advance(2_000);
+  // This advances the cluster's time, but removes only a few of the expired items.
+  await store([{ key: 'z' }]);
+  const live = [...items, { key: 'z', value: '', label: null, ttl: undefined, flags: 0 }]
+    .filter(({ ttl }) => ttl !== 1)
+    .sort((a, b) => (a.key < b.key ? -1 : 1));
+
+  for (const _ of range(15)) {
+    const [prefix, separator] = [textOf(random.below(3)), random.pick(['', ':', '/', '::', '\xff'])];
+    const [limit, values] = [random.pick(run === 0 ? [100, 5_000] : [1, 3, 50]), random.chance(0.5)];
+    const check = async (query: string, expected: typeof live, folders: string[]) => {
+      const pages = await pagesOf(`/items?${query}&limit=${limit}&values=${values}`);
+      const prefixes = pages.map((page) =>
+        [...(page.prefixes ?? []), ...(page.prefixesBase64 ?? []).map(fromBase64)].sort(),
+      );
+      const listed = pages.flatMap((page) => page.items);
+      expect(listed.map((item) => [fieldOf(item, 'key'), item.value, item.size, item.ttl, item.flags])).toEqual(
+        expected.map(({ key, value, ttl, flags }) => [
+          key,
+          values ? value : undefined,
+          value.length,
+          ttl ? 60 : null,
+          flags,
+        ]),
+      );
+      expect(prefixes.flat()).toEqual(folders);
+      const sizes = pages.map((page, i) => page.items.length + prefixes[i]?.length);
+      expect(sizes.pop()).toBeLessThanOrEqual(limit);
+      expect(sizes).toEqual(sizes.map(() => Math.min(limit, 1000)));
+    };
+    const selected = live.filter(({ key }) => key.startsWith(prefix));
+    const isDeeper = ({ key }: { key: string }) => separator !== '' && key.slice(prefix.length).includes(separator);
+    const folders = selected
+      .filter(isDeeper)
+      .map(({ key }) => prefix + key.slice(prefix.length).split(separator)[0] + separator);
+    const query = `prefix=${encodeKey(prefix)}${separator && `&separator=${encodeKey(separator)}`}`;
+    await check(
+      query,
+      selected.filter((item) => !isDeeper(item)),
+      [...new Set(folders)],
+    );
+
+    const names = range(8).map(() => random.pick([random.pick(keys), textOf(1)]));
+    const named = [...new Set(names)].flatMap((name) => live.filter(({ key }) => key === name));
+    await check(names.map((name) => `key=${encodeKey(name)}`).join('&'), named, []);
+
+    const locks = (await pagesOf(`/locks?prefix=${encodeKey(prefix)}&limit=${limit}`)).flatMap((page) => page.locks);
+    expect(locks.map((lock) => [fieldOf(lock, 'key'), lock.label])).toEqual(
+      selected.filter(({ label, ttl }) => label !== null && ttl).map(({ key, label }) => [key, label]),
+    );
+  }
+});
+
+describe('a listing', () => {
+  it('visits as many keys for a large folder as for a small one', async () => {
+    const { replica, store, get } = await serve();
+    await store(
+      [...range(5).map((i) => `a:x:${i}`), ...range(3_000).map((i) => `b:x:${i}`), 'c'].map((key) => ({ key })),
+    );
+    const items = replica.view.store;
+    const forEach = items.forEachInKeyOrder.bind(items);
+    let count = 0;
+    vi.spyOn(items, 'forEachInKeyOrder').mockImplementation((from, visit) =>
+      forEach(from, (item) => ++count > 0 && visit(item)),
+    );
+    await get('/items?prefix=a:&separator=:');
+    const small = count;
+    expect(await get('/items?prefix=b:&separator=:')).toEqual({ items: [], prefixes: ['b:x:'], next: null });
+    expect(count).toBe(2 * small);
+  });
+
+  it('of named items is one page for 100 keys and 64 KiB, and continues beyond the size of a page', async () => {
+    const { store, pagesOf } = await serve();
+    const query = range(100)
+      .map((i) => `key=k:${i}`)
+      .join('&');
+    await store(range(100).map((i) => ({ key: `k:${i}`, value: '"'.repeat(655) })));
+    expect(await pagesOf(`/items?${query}`)).toHaveLength(1);
+    await store([{ key: 'k:3', value: 'x'.repeat(300_000) }]);
+    expect((await pagesOf(`/items?${query}`)).map(({ items }) => items.length)).toEqual([4, 96]);
+  });
+
+  it.each(['limit=0', 'limit=-1', 'limit=', 'values=no', 'separator=', 'key=', 'key=a&prefix=', 'key=a&separator=:'])(
+    'rejects %s',
+    async (query) => expect(await (await serve()).get(`/items?${query}`)).toMatchObject({ code: 'REQUEST_INVALID' }),
+  );
+
+  it('is not streamed with a parameter that a stream would ignore', async () => {
+    const { send } = await serve();
+    expect((await send('GET /items?key=a', { headers: { accept: 'text/event-stream' } })).status).toBe(400);
+  });
+
+  it.each([
+    ['/items?key=shop:a&key=shop:b', 200],
+    ['/items?key=shop:a&key=bank:b', 403],
+    ['/items?key=bank:a&key=shop:b', 403],
+    ['/items?separator=:', 403],
+    ['/items?prefix=shop:&separator=:', 200],
+    ['/locks', 403],
+    ['/locks?prefix=shop:', 200],
+    ['/data', 200],
+  ])('answers %s of a confined user with %i', async (path, status) => {
+    const { send } = await serve({ credentials: credentialsOf({ shop: { read: ['shop:'] } }) });
+    expect((await send(`GET ${path}`, { headers: basicAuth('shop') })).status).toBe(status);
+    expect((await send(`GET ${path}`)).status).toBe(401);
+  });
+});
+
+it('locks far apart are listed in one page, with their tokens and waiters, in both protocols', async () => {
+  const { port, send, store, get } = await serve();
+  const { etag = '' } = (await send('PUT /items/a?ttl=30', { body: lockValue('web') })).headers;
+  const others = ['a.waiting.slow', 'z'].map((key) => ({ key, value: lockValue(''), ttl: 9 }));
+  await store([...others, ...range(3_000).map((i) => ({ key: `m${i}`, ttl: 60 }))]);
+  for (const _ of range(2)) (await newClient(port)).send('add a 0 30 1 wait=60000\r\nx\r\n');
+  const first = { key: 'a', token: JSON.parse(etag), label: 'web', ttl: 30, waiters: 2 };
+  await expect.poll(() => get('/locks')).toMatchObject({ locks: [first, { key: 'z', waiters: 0 }], next: null });
+  const client = await newClient(port);
+  client.send('list * l t L1\r\nlist * l Aa\r\n');
+  expect(await client.reply('EN\r\n')).toMatch(/^HD ka c\d+ t30 w2\r\nEN m\r\nHD kz c\d+ w0\r\nEN\r\n$/);
+});
+
+describe('the flags of a write', () => {
+  it.each([
+    ['', {}],
+    ['&keepTtl=true', {}],
+    ['&waitMs=1000', { 'if-none-match': '*' }],
+  ])('reach memcached clients (%s)', async (query, headers) => {
+    const { port, send } = await serve();
+    await send(`PUT /items/a?flags=4294967295${query}`, { body: 'x', headers });
+    const client = await newClient(port);
+    client.send('get a\r\n');
+    expect(await client.reply('END\r\n')).toBe('VALUE a 4294967295 1\r\nx\r\nEND\r\n');
+  });
+
+  it.each([-1, 2 ** 32, 1.5, null, ''])('cannot be %j', async (flags) => {
+    const { send } = await serve();
+    const body = JSON.stringify({ operations: [{ op: 'set', key: 'a', value: '', flags }] });
+    expect((await send(`PUT /items/a?flags=${flags}`, { body: '' })).status).toBe(400);
+    expect((await send('POST /transactions', { body })).status).toBe(400);
+  });
+
+  it('must be the same in all copies of a request', async () => {
+    const { send } = await serve();
+    const put = async (flags: number) => (await send(`PUT /items/a?requestId=r1&flags=${flags}`, { body: '' })).status;
+    expect([await put(1), await put(1), await put(2)]).toEqual([204, 204, 422]);
+  });
+});
+
+it('a wrong path has a reason, and a missing item has none', async () => {
+  const { get } = await serve();
+  const errors = await Promise.all(['//items/a', '/item/a', '/items/a'].map(get));
+  expect(errors.map(({ reason }) => reason)).toEqual(['UNKNOWN_ROUTE', 'UNKNOWN_ROUTE', undefined]);
+});
+
+it('another site can link to the data page, but neither frame nor fetch it', async () => {
+  const { send } = await serve();
+  const load = (dest: string) =>
+    send('GET /data', { headers: { 'sec-fetch-site': 'cross-site', 'sec-fetch-dest': dest } });
+  expect(await load('document')).toMatchObject({
+    status: 200,
+    headers: { 'content-security-policy': "frame-ancestors 'none'" },
+  });
+  expect([(await load('iframe')).status, (await load('empty')).status]).toEqual([403, 403]);
+});
