@@ -135,18 +135,24 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
   getItem: (target) => ['GET', 'HEAD'].flatMap((method) => itemRequests(method, target)),
   putItem: (target) => itemRequests('PUT', target, '7'),
   deleteItem: (target) => itemRequests('DELETE', target),
-  listItems: ({ prefix }) =>
-    [`?prefix=${prefix}`, `?prefix=${percentEncoded(prefix)}`, '', `?from=${prefix}`, '?prefix=shop:&from=a'].flatMap(
-      (query) => [
-        [`GET /items${query}`],
-        [`HEAD /items${query}`],
-        [`GET /items${query}`, EVENTS],
-        [`GET /items${query}`, RESUMED],
-      ],
-    ),
+  listItems: ({ prefix, key }) =>
+    [
+      `?key=${OWN}&key=${key}`,
+      `?prefix=${prefix}&separator=:`,
+      `?prefix=${prefix}`,
+      `?prefix=${percentEncoded(prefix)}`,
+      '',
+      `?from=${prefix}`,
+      '?prefix=shop:&from=a',
+    ].flatMap((query) => [
+      [`GET /items${query}`],
+      [`HEAD /items${query}`],
+      [`GET /items${query}`, EVENTS],
+      [`GET /items${query}`, RESUMED],
+    ]),
   transact: ({ key, cas }) =>
     Object.entries(OPERATIONS).flatMap(([op, { requiredFields: needs = [], keepingTtl }]) => {
-      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1, keepTtl: true };
+      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1, keepTtl: true, flags: 1 };
       const fields = Object.fromEntries(needs.map((name) => [name, values[name]]));
       return [{ key }, { keyBase64: base64(key) }, ...(keepingTtl ? [{ key, keepTtl: true }] : [])].map(
         (name): HttpSample => {
@@ -158,6 +164,8 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
         },
       );
     }),
+  listLocks: ({ prefix }) => [[`GET /locks?prefix=${prefix}`], ['GET /locks'], ['GET /locks?prefix=shop:&from=a']],
+  getDataPage: () => [['GET /data']],
   describe: () => [['HEAD /openapi.json'], ['OPTIONS /items']],
 };
 
