@@ -24,7 +24,7 @@ afterEach(async () => {
 interface Serving {
   readonly child: ChildProcess;
   readonly messages: readonly string[];
-  readonly nodes: readonly { readonly clientPort: number }[];
+  readonly nodes: readonly { readonly clientPort: number; readonly httpPort: number }[];
 }
 
 /** Resolves when the cluster serves. */
@@ -63,6 +63,7 @@ describe('raftkv spawn in an empty directory', () => {
     const writer = await connect(first.nodes[0]?.clientPort ?? 0);
     expect(await writer.set('kept', 'yes')).toBe('STORED');
     writer.destroy();
+    expect(await (await fetch(`http://127.0.0.1:${first.nodes[1]?.httpPort}/items/kept`)).text()).toBe('yes');
     await stop(first.child);
 
     const second = await start();

@@ -16,7 +16,7 @@ const withoutNumbers = (line: string) => line.replace(/\d[\d:.TZ+-]*/g, '#');
 
 it('the backup guide sets up continuous backup and verifies the archive', async () => {
   const cwd = mkdtempSync(join(tmpdir(), 'raftkv-guide-'));
-  const block = await reservePorts(10);
+  const block = await reservePorts(13);
   const ports = [...block.ports];
   const spawners: { readonly child: ChildProcess; log: string }[] = [];
   onTestFinished(async () => {
@@ -30,7 +30,8 @@ it('the backup guide sets up continuous backup and verifies the archive', async 
   /** Moves a new configuration off the default ports. */
   const useTestPorts = (name: string) => {
     const config = JSON.parse(readFileSync(join(cwd, name), 'utf8'));
-    for (const node of config.nodes) [node.clientPort, node.peerPort, node.adminPort] = ports.splice(0, 3);
+    for (const node of config.nodes)
+      [node.clientPort, node.peerPort, node.adminPort, node.httpPort] = ports.splice(0, 4);
     if (config.archive) config.archive.metricsPort = metricsPort;
     writeFileSync(join(cwd, name), JSON.stringify({ ...config, walSegmentBytes: 32 * 1024 * 1024 }));
   };

@@ -24,7 +24,8 @@ export function addInitCommand(program: Command): void {
     .option('--hosts <names>', 'comma-separated hosts, with one node on each; can be repeated', parseHosts)
     .option('--cluster <name>', 'name of the cluster; nodes reject peers with a different cluster name', CLUSTER_NAME)
     .option('--tls', 'encrypt every port and require certificates', false)
-    .option('--http', 'give each node a port for HTTP clients', false)
+    .option('--http', 'give each node a port for HTTP clients and the data page (default: only on loopback)')
+    .option('--no-http', 'leave out the HTTP ports')
     .option('--archive', 'enable continuous backup to a directory next to the data', false)
     .option('--production', 'prepare TLS, passwords, permissions, backup and systemd units for --hosts', false)
     .option(

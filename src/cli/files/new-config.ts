@@ -18,6 +18,7 @@ export const NODES_DEFAULT = 3;
 /** The default ports of node 1; further nodes use the following ports. 11211 is memcached's port. */
 export const FIRST_PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
 export const FIRST_HTTP_PORT = 15_211;
+export const DEFAULT_PORTS = { ...FIRST_PORTS, httpPort: FIRST_HTTP_PORT };
 
 /** Commonly changed settings, written out with their default values as a starting point. */
 export const EXAMPLE_SETTINGS = {
@@ -43,8 +44,9 @@ export const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as
  * Writes the configuration of a new local cluster that keeps its data next to `file`. Skips ports that are in use.
  * @throws RaftkvError PORT_UNAVAILABLE, or a file system error
  */
-export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS): Promise<void> {
-  const nodes = await allocateLocalNodes(NODES_DEFAULT, firstPorts, []);
+export async function createLocalCluster(file: string, defaults = DEFAULT_PORTS): Promise<void> {
+  const { httpPort: _, ...firstPorts } = defaults;
+  const nodes = await withHttpPorts(await allocateLocalNodes(NODES_DEFAULT, firstPorts, []), defaults, []);
   await ensureDirectory(dirname(file));
   // This file is only used on this machine, so an absolute path is fine.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
@@ -77,7 +79,8 @@ export async function allocateLocalNodes(
     for (const kind of PORT_KINDS) {
       const first = node[kind];
       if (first === undefined) continue;
-      const port = await findFreePort(first, taken);
+      const port = await findFreePort(LOOPBACK, first, taken);
+      if (port === null) throw noFreePortError(first);
       node[kind] = port;
       taken.add(port);
     }
@@ -86,11 +89,34 @@ export async function allocateLocalNodes(
   return nodes;
 }
 
+/**
+ * Gives each loopback node a free HTTP port. The user has not asked for one, so a node goes without if none is free.
+ * The port moves along with the client port, so that clusters with different client ports can run at the same time.
+ */
+export async function withHttpPorts(
+  nodes: readonly NodeConfig[],
+  defaults: typeof DEFAULT_PORTS,
+  reserved: readonly number[],
+): Promise<NodeConfig[]> {
+  const taken = new Set(reserved);
+  const result: NodeConfig[] = [];
+  for (const node of nodes) {
+    const httpPort = await findFreePort(node.host, defaults.httpPort + node.clientPort - defaults.clientPort, taken);
+    if (httpPort !== null) taken.add(httpPort);
+    result.push(httpPort === null ? node : { ...node, httpPort });
+  }
+  return result;
+}
+
 /** Returns the lowest port at or above `first` that is not in `taken` and can be bound. */
-async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<number> {
+async function findFreePort(host: string, first: number, taken: ReadonlySet<number>): Promise<number | null> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
-    if (!taken.has(port) && (await isPortFree(LOOPBACK, port))) return port;
-  throw new RaftkvError(
+    if (!taken.has(port) && (await isPortFree(host, port))) return port;
+  return null;
+}
+
+function noFreePortError(first: number): RaftkvError {
+  return new RaftkvError(
     'PORT_UNAVAILABLE',
     `no port from ${first} to ${first + PORTS_TRIED_MAX - 1} is free on ${LOOPBACK}`,
     'Write a cluster.json with other ports; docs/reference/configuration.md has an example.',

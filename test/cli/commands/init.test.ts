@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { certsCommand } from '../../../src/cli/commands/certs.ts';
 import { type InitOptions, initCommand } from '../../../src/cli/commands/init/init.ts';
-import { createLocalCluster, ignoreInGit } from '../../../src/cli/files/new-config.ts';
+import { createLocalCluster, ignoreInGit, withHttpPorts } from '../../../src/cli/files/new-config.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { type PortBlock, reservePorts } from '../../../src/library/ports.ts';
 
@@ -13,7 +13,7 @@ let folder: string;
 let block: PortBlock;
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-init-'));
-  block = await reservePorts(12);
+  block = await reservePorts(16);
 });
 afterEach(() => {
   block.release();
@@ -25,16 +25,24 @@ const firstPorts = () => {
   return { clientPort, peerPort, adminPort };
 };
 
+const defaults = () => ({ ...firstPorts(), httpPort: block.ports[12] ?? 0 });
+
 describe('raftkv init', () => {
   let printed = '';
+  let warned = '';
   const init = async (options: Partial<InitOptions>) => {
     printed = '';
+    warned = '';
+    vi.spyOn(process.stderr, 'write').mockImplementation((text) => {
+      warned += text;
+      return true;
+    });
     vi.spyOn(process.stdout, 'write').mockImplementation((text) => {
       printed += text;
       return true;
     });
     const out = join(folder, options.out ?? 'cluster.json');
-    await initCommand({ cluster: 'demo', tls: false, ...options, out }, firstPorts());
+    await initCommand({ cluster: 'demo', tls: false, ...options, out }, defaults());
     return loadConfig({ file: out, environment: {} }).config;
   };
 
@@ -68,7 +76,7 @@ describe('raftkv init', () => {
       [{ ...firstPorts(), clientPort: clientPort + 1 }],
       join(folder, 'raftkv-data-2'),
     ]);
-    expect(printed).toContain(`taken; using clientPort ${clientPort + 1}.`);
+    expect(printed).toContain(`taken; using clientPort ${clientPort + 1}; httpPort ${defaults().httpPort + 1}.`);
     expect(printed).toContain('taken; using raftkv-data-2.');
     const remote = await init({ hosts: ['db-1'], out: 'remote.json' });
     expect(remote).toMatchObject({ nodes: [firstPorts()], dataDir: join(folder, 'raftkv-data') });
@@ -81,11 +89,39 @@ describe('raftkv init', () => {
     const { clientPort, peerPort, adminPort } = firstPorts();
     expect(nodes).toMatchObject([{ clientPort: clientPort + 1, peerPort: peerPort + 1, adminPort: adminPort + 1 }]);
     expect(dataDir).toBe(join(folder, 'raftkv-data-2'));
+    expect(printed).toMatch(/^Some default ports belong to the cluster in .*cluster\.json; using/);
   });
 
-  it('adds an HTTP port only with --http', async () => {
-    expect((await init({ hosts: ['db-1'] })).nodes[0]?.httpPort).toBeUndefined();
-    expect((await init({ hosts: ['db-1'], http: true, out: 'http.json' })).nodes[0]?.httpPort).toBe(15211);
+  it.each([
+    [{}, true],
+    [{ http: true }, true],
+    [{ http: false }, false],
+    [{ hosts: ['127.0.0.1'] }, true],
+    [{ hosts: ['db-1'] }, false],
+    [{ hosts: ['db-1'], http: true }, true],
+  ])('with %j, adds an HTTP port: %s', async (options, hasHttp) => {
+    expect((await init(options)).nodes[0]?.httpPort).toBe(hasHttp ? defaults().httpPort : undefined);
+    expect(printed).not.toContain('default ports');
+  });
+
+  it.each([{ nodes: 1 }, { hosts: ['127.0.0.1'] }])('with %j, skips an HTTP port that is in use', async (options) => {
+    const { httpPort } = defaults();
+    const other = createServer();
+    await new Promise<void>((resolve) => other.listen(httpPort, '127.0.0.1', resolve));
+    onTestFinished(() => void other.close());
+    expect((await init(options)).nodes).toMatchObject([{ ...firstPorts(), httpPort: httpPort + 1 }]);
+  });
+
+  it.each([false, true])('warns if it hides the cluster of `raftkv spawn` (with HTTP: %s)', async (http) => {
+    mkdirSync(join(folder, 'raftkv-data'));
+    await init({ nodes: 1, http, out: 'raftkv-data/cluster.json' });
+    await init({ nodes: 1, out: 'other.json' });
+    expect(warned).toBe('');
+    await init({ nodes: 1 });
+    expect(warned).toContain(`will hide the existing cluster in ${join(folder, 'raftkv-data', 'cluster.json')}`);
+    expect(warned.includes('"httpPort"')).toBe(!http);
+    await expect(init({ nodes: 1 })).rejects.toThrow();
+    expect(warned).toBe('');
   });
 
   it('puts one node on each host, and prints the command to run on each', async () => {
@@ -114,32 +150,52 @@ describe('raftkv init', () => {
 
 describe('the configuration of a local cluster', () => {
   it('has three nodes on the first free ports, with the data next to the file', async () => {
-    const { clientPort, peerPort, adminPort } = firstPorts();
+    const { clientPort, peerPort, adminPort, httpPort } = defaults();
     const other = createServer();
     await new Promise<void>((resolve) => other.listen(clientPort + 1, '127.0.0.1', resolve));
     const file = join(folder, 'new', 'cluster.json');
-    await createLocalCluster(file, firstPorts());
+    await createLocalCluster(file, defaults());
     await new Promise((resolve) => other.close(resolve));
     const { config, warnings } = loadConfig({ file, environment: {} });
     expect(warnings).toEqual([]);
     expect(config.dataDir).toBe(join(folder, 'new'));
     expect(config.nodes).toEqual([
-      { id: 1, host: '127.0.0.1', clientPort, peerPort, adminPort },
-      { id: 2, host: '127.0.0.1', clientPort: clientPort + 2, peerPort: peerPort + 1, adminPort: adminPort + 1 },
-      { id: 3, host: '127.0.0.1', clientPort: clientPort + 3, peerPort: peerPort + 2, adminPort: adminPort + 2 },
+      { id: 1, host: '127.0.0.1', clientPort, peerPort, adminPort, httpPort },
+      {
+        id: 2,
+        host: '127.0.0.1',
+        clientPort: clientPort + 2,
+        peerPort: peerPort + 1,
+        adminPort: adminPort + 1,
+        httpPort: httpPort + 2,
+      },
+      {
+        id: 3,
+        host: '127.0.0.1',
+        clientPort: clientPort + 3,
+        peerPort: peerPort + 2,
+        adminPort: adminPort + 2,
+        httpPort: httpPort + 3,
+      },
     ]);
+  });
+
+  it('goes without HTTP if no port is free', async () => {
+    const nodes = [{ id: 1, host: '127.0.0.1', ...firstPorts() }];
+    const reserved = Array.from({ length: 1_000 }, (_, i) => defaults().httpPort + i);
+    expect(await withHttpPorts(nodes, defaults(), reserved)).toEqual(nodes);
   });
 
   it('has a name that no other project has', async () => {
     const files = ['a', 'b'].map((project) => join(folder, project, 'cluster.json'));
-    for (const file of files) await createLocalCluster(file, firstPorts());
+    for (const file of files) await createLocalCluster(file, defaults());
     expect(new Set(files.map((file) => loadConfig({ file, environment: {} }).config.cluster)).size).toBe(2);
   });
 
   it('never replaces a file', async () => {
     const file = join(folder, 'cluster.json');
     writeFileSync(file, '');
-    await expect(createLocalCluster(file, firstPorts())).rejects.toMatchObject({ code: 'EEXIST' });
+    await expect(createLocalCluster(file, defaults())).rejects.toMatchObject({ code: 'EEXIST' });
   });
 });
 

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
-import { isSameHost } from '../../../base/addresses.ts';
+import { basename, dirname, join, relative, resolve } from 'node:path';
+import { isLoopback, isSameHost } from '../../../base/addresses.ts';
 import { shellQuote } from '../../../base/shell.ts';
 import { isSamePath } from '../../../base/user-input.ts';
 import { loadConfig, validateConfigObject } from '../../../config/load.ts';
@@ -10,9 +10,8 @@ import {
   ARCHIVE_DIR,
   allocateLocalNodes,
   DATA_DIR,
+  DEFAULT_PORTS,
   EXAMPLE_SETTINGS,
-  FIRST_HTTP_PORT,
-  FIRST_PORTS,
   formatConfig,
   LOOPBACK,
   NODES_DEFAULT,
@@ -20,13 +19,16 @@ import {
   type Ports,
   relativeSchema,
   tlsSettingsFor,
+  withHttpPorts,
 } from '../../files/new-config.ts';
-import { LOCAL_CONFIG_FILE } from '../../terminal/options.ts';
+import { printWarning } from '../../terminal/command.ts';
+import { CONFIG_FILE, LOCAL_CONFIG_FILE } from '../../terminal/options.ts';
 import { formatTable, print, printError } from '../../terminal/output.ts';
 
 /** `raftkv init`: creates cluster.json. */
 
 const portsOf = (node: Ports) => PORT_KINDS.flatMap((kind) => node[kind] ?? []);
+const localPortsOf = ({ nodes }: Config) => nodes.filter(({ host }) => isSameHost(host, LOOPBACK)).flatMap(portsOf);
 
 /**
  * Loads the cluster configurations in a directory. Their ports and data directories count as taken even when stopped.
@@ -60,7 +62,7 @@ export interface InitOptions {
   /** Put one node on each of these hosts. If absent, all nodes run on this machine. */
   readonly hosts?: readonly string[];
   readonly tls: boolean;
-  /** Give each node an `httpPort`. */
+  /** Whether each node gets an `httpPort`. By default, it does if all nodes are on loopback. */
   readonly http?: boolean;
   /** Enable continuous backup. */
   readonly archive?: boolean;
@@ -73,18 +75,11 @@ function archiveSettingsFor(dataDir: string) {
 }
 
 /** @throws RaftkvError CONFIG_INVALID if the options yield an invalid configuration; see also `createLocalCluster` */
-export async function initCommand(options: InitOptions, defaultPorts: Ports = FIRST_PORTS): Promise<void> {
-  const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http, archive = false } = options;
-  const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
+export async function initCommand(options: InitOptions, defaults = DEFAULT_PORTS): Promise<void> {
+  const { out, cluster, hosts, tls, archive = false } = options;
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
-  const reserved = others.flatMap(({ nodes }) =>
-    nodes.filter(({ host }) => isSameHost(host, LOOPBACK)).flatMap(portsOf),
-  );
-  // Do not probe ports for remote hosts: what is in use on this machine is irrelevant there.
-  const nodes =
-    hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ??
-    (await allocateLocalNodes(count, firstPorts, reserved));
+  const nodes = await createNodes(options, defaults, others.flatMap(localPortsOf));
   const dataDir = hosts === undefined ? unusedDataDir(directory, others) : DATA_DIR;
   const settings = {
     $schema: relativeSchema(out),
@@ -98,21 +93,63 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
     { cluster, nodes },
     { cluster: '--cluster', nodes: hosts === undefined ? '--nodes' : '--hosts' },
   );
+  warnIfHidingCluster(out, others, defaults.httpPort);
   await createFile(out, formatConfig(settings, nodes));
   for (const warning of loadConfig({ file: out, environment: {} }).warnings) printError(warning);
-  if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
+  if (hosts === undefined) print(describeMovedPorts(nodes, defaults, others));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
   print(describeCreatedConfig(out, nodes, { isLocal: hosts === undefined, tls, archive }));
 }
 
+async function createNodes(
+  { nodes: count = NODES_DEFAULT, hosts, http }: InitOptions,
+  defaults: typeof DEFAULT_PORTS,
+  reserved: readonly number[],
+): Promise<NodeConfig[]> {
+  const { httpPort: _, ...withoutHttp } = defaults;
+  const firstPorts = http === true ? defaults : withoutHttp;
+  // Do not probe ports for remote hosts: what is in use on this machine is irrelevant there.
+  const nodes =
+    hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ??
+    (await allocateLocalNodes(count, firstPorts, reserved));
+  const hasHttpByDefault = http === undefined && nodes.every(({ host }) => isLoopback(host));
+  return hasHttpByDefault ? withHttpPorts(nodes, defaults, reserved) : nodes;
+}
+
+/** Commands prefer cluster.json to the file that `raftkv spawn` created. Not an error: scripts may rely on it. */
+function warnIfHidingCluster(out: string, others: readonly Config[], firstHttpPort: number): void {
+  const hidden = join(dirname(out), LOCAL_CONFIG_FILE);
+  if (basename(out) !== CONFIG_FILE || existsSync(out) || !existsSync(hidden)) return;
+  const lines = [
+    `${out} will hide the existing cluster in ${hidden}.`,
+    'Commands will use a new, empty cluster. The existing data is kept.',
+    `To go back to it, delete ${out}, or pass --config ${shellQuote(hidden)}.`,
+  ];
+  const nodes = others.find(({ file }) => file === resolve(hidden))?.nodes;
+  if (nodes?.every(({ httpPort }) => httpPort === undefined))
+    lines.push(
+      `To turn on HTTP for the existing cluster instead, delete ${out}, add a free`,
+      `port to each node in ${hidden}, and restart the cluster:`,
+      ...nodes.map(({ id }, i) => `  { "id": ${id}, ..., "httpPort": ${firstHttpPort + i} }`),
+    );
+  printWarning(`${lines.join('\n')}\n`);
+}
+
 /** Returns a notice about non-default ports, or an empty string if every node got its default ports. */
-function describeMovedPorts(nodes: readonly NodeConfig[], firstPorts: Ports): string {
-  const moved = PORT_KINDS.filter((kind) => {
-    const first = firstPorts[kind];
-    return first !== undefined && nodes.some((node, i) => node[kind] !== first + i);
-  });
-  const lists = moved.map((kind) => `${kind} ${nodes.map((node) => node[kind]).join(', ')}`);
-  return moved.length === 0 ? '' : `Some default ports are taken; using ${lists.join('; ')}.\n`;
+function describeMovedPorts(
+  nodes: readonly NodeConfig[],
+  defaults: typeof DEFAULT_PORTS,
+  others: readonly Config[],
+): string {
+  const moved = PORT_KINDS.filter((kind) =>
+    nodes.some((node, i) => node[kind] !== undefined && node[kind] !== defaults[kind] + i),
+  );
+  if (moved.length === 0) return '';
+  const wanted = moved.flatMap((kind) => nodes.map((_, i) => defaults[kind] + i));
+  const owner = others.find((other) => localPortsOf(other).some((port) => wanted.includes(port)));
+  const reason = owner?.file === undefined ? 'are taken' : `belong to the cluster in ${relative('.', owner.file)}`;
+  const lists = moved.map((kind) => `${kind} ${nodes.flatMap((node) => node[kind] ?? []).join(', ')}`);
+  return `Some default ports ${reason}; using ${lists.join('; ')}.\n`;
 }
 
 function describeCreatedConfig(

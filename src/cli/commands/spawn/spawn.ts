@@ -17,7 +17,13 @@ import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
 import { exitAfterOutput, neverBlockOn } from '../../terminal/standard-streams.ts';
 import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
-import { describeCluster, pageAddress, type SpawnedCluster, unlistedVotersText } from './spawned-cluster.ts';
+import {
+  dataPageAddress,
+  describeCluster,
+  pageAddress,
+  type SpawnedCluster,
+  unlistedVotersText,
+} from './spawned-cluster.ts';
 import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
 import { type ChildId, childName } from './supervisor.ts';
 import { TerminalLog } from './terminal-log.ts';
@@ -170,7 +176,13 @@ function servingFields(config: Config, view: SpawnedCluster): object {
     httpPort,
     state: view.stateOf(id),
   }));
-  return { cluster: config.cluster, leader: view.leader, page: pageAddress(config, view), nodes };
+  return {
+    cluster: config.cluster,
+    leader: view.leader,
+    page: pageAddress(config, view),
+    dataPage: dataPageAddress(config, view),
+    nodes,
+  };
 }
 
 async function terminalFormat({ nodes, archive }: Config): Promise<LineFormat> {

@@ -102,6 +102,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   const tryIt = isOpen && node && thisPlatform.shell === 'posix' ? sampleLine(node) : 'raftkv cli set a hello';
   const watchIt = pageAddress(config, view) ?? 'raftkv top';
+  const dataPage = dataPageAddress(config, view);
   return `
 Cluster ${config.cluster} is serving.
 
@@ -109,7 +110,7 @@ ${indent(table)}
 ${describeNonMembers(config, view.nonMembers)}${describeUnlistedVoters(config, view.unlistedVoters)}
 Config:   ${printable(file)}
 Data:     ${printable(config.dataDir)}
-Watch it: ${watchIt}
+Watch it: ${watchIt}${dataPage === null ? '' : `\nBrowse:   ${dataPage}`}
 Try it:
 ${indent(tryIt)}
 
@@ -124,6 +125,14 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   if (security === 'mutual' || node === undefined) return null;
   return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.adminPort)}/`;
+}
+
+/** The same for the data page, which needs a node with an HTTP port. */
+export function dataPageAddress(config: Config, view: SpawnedCluster): string | null {
+  const security = config.tls?.clients ?? 'plain';
+  const node = config.nodes.find(({ id, httpPort }) => httpPort !== undefined && view.stateOf(id) === 'serving');
+  if (security === 'mutual' || node?.httpPort === undefined) return null;
+  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.httpPort)}/data`;
 }
 
 function describeNonMembers(config: Config, ids: readonly number[]): string {

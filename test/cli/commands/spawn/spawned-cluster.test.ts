@@ -123,6 +123,18 @@ Press Ctrl-C to stop. The data is kept.
     ]);
   });
 
+  it.each([
+    ['plain', 'http://127.0.0.1:15003/data'],
+    ['encrypted', 'https://127.0.0.1:15003/data'],
+    ['mutual', undefined],
+  ] as const)('links to a data page that a browser can open, if clients are %s', (clients, url) => {
+    const { view, config, become } = createView(3);
+    become('serving', 2, 3);
+    const nodes = config.nodes.map((node) => (node.id === 2 ? node : { ...node, httpPort: 15_000 + node.id }));
+    const tls = { ca: '', cert: '', key: '', clients, admin: 'plain', peers: 'plain' } as const;
+    expect(/^Browse: +(.*)/m.exec(describeCluster({ ...config, nodes, tls }, view, 'cluster.json'))?.[1]).toBe(url);
+  });
+
   it('suggests raftkv commands if the ports require a certificate', () => {
     const { view, config, become } = createView(3);
     become('serving', 1, 2, 3);
