@@ -139,6 +139,7 @@ const COMMANDS: Steps = {
   async cli(session) {
     await session.run('raftkv cli set greeting hello', /^stored/);
     await session.run('raftkv cli get greeting', session.isTerminal ? /^hello\n +5 bytes/ : /^hello$/);
+    await session.run('raftkv lock lock:held -- raftkv cli locks', /waiters +label\nlock:held +\d+ +\d+ s +0 /);
     const shell = session.start('raftkv cli');
     if (session.isTerminal) await shell.waitFor(/demo\S*> /);
     shell.type('get greeting\n');

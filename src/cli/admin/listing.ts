@@ -26,7 +26,7 @@ export interface ListingEntry {
 export const MORE_PAGES = 'EN m';
 
 /**
- * Requests one page of keys, without values. Returns its last line: `EN`, `MORE_PAGES` or an error.
+ * Requests one page of a listing. Returns its last line: `EN`, `MORE_PAGES` or an error.
  * @param after the last key of the previous page; empty for the first page
  * @throws RaftkvError see `TextConnection.send`
  */
@@ -35,14 +35,14 @@ export async function listPage(
   prefix: string,
   after: string,
   flags: string,
-  onEntry: (entry: ListingEntry) => void,
+  onEntry: (entry: ListingEntry, line: string, value: Buffer | null) => void,
 ): Promise<string> {
   let lastLine = '';
   const cursor = after === '' ? '' : ` A${base64Key(after)}`;
   const request = `list ${prefixArgument(prefix)} b ${flags}`.trimEnd();
-  await server.send(`${request}${cursor}\r\n`, (line) => {
-    const isItem = line.startsWith('HD ');
-    if (isItem) onEntry(parseListingLine(line));
+  await server.send(`${request}${cursor}\r\n`, (line, value) => {
+    const isItem = line.startsWith('HD ') || line.startsWith('VA ');
+    if (isItem) onEntry(parseListingLine(line), line, value);
     else lastLine = line;
     return !isItem;
   });

@@ -12,7 +12,7 @@ export function addCliCommand(program: Command): void {
     )
     .argument(
       '[command...]',
-      'get, set, add, cas, delete, incr, decr, touch, keys, list, follow, watch or help, and its arguments',
+      'get, set, add, cas, delete, incr, decr, touch, keys, list, locks, follow, watch or help, and its arguments',
     )
     .complete([...ITEM_COMMANDS, 'help'])
     .jsonOption()
@@ -37,6 +37,7 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli set photo --file cat.jpg
   $ raftkv cli get photo > copy.jpg                write only the raw value
   $ raftkv cli delete --prefix batch:
+  $ raftkv cli locks                               show who holds each lock
   $ raftkv cli watch                               stream the writes of all clients
   $ raftkv cli follow --exact motd -- ./reload.sh  run a command now and after each change
   $ raftkv cli help set

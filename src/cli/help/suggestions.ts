@@ -11,6 +11,7 @@ export const ITEM_COMMANDS = [
   'touch',
   'keys',
   'list',
+  'locks',
   'follow',
   'watch',
 ];

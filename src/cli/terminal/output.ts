@@ -134,7 +134,7 @@ export function formatTable(
   rightAlignFrom = Number.POSITIVE_INFINITY,
 ): string {
   const rows = untrusted.map((row) => row.map(printable));
-  const widths = (rows[0] ?? []).map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0)));
+  const widths = (rows[0] ?? []).map((_, i) => rows.reduce((width, row) => Math.max(width, row[i]?.length ?? 0), 0));
   const aligned = (cell: string, i: number) =>
     i < rightAlignFrom ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0);
   return rows.map((row) => row.map(aligned).join('  ').trimEnd()).join('\n');

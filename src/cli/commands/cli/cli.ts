@@ -99,6 +99,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const { nodes, cluster, config } = target;
   const keys = async (prefix: string, countMax?: number) =>
     (await import('./keys.ts')).listKeys(nodes, prefix, countMax);
+  const locks = async (prefix: string) => (await import('./locks.ts')).describeLocks(nodes, prefix);
   const transaction = new ShellTransaction(client);
   const store = { nodes, cluster, configFile: config?.file };
   // `raftkv status` needs the operator's configuration.
@@ -112,7 +113,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
       const readClusterTimeMs = () => fetchClusterTimeMs(config);
       return deletePrefix({ ...store, readClusterTimeMs, prefix, signal, confirm: confirmation(request, ask) });
     };
-    const context = { client, base64Items, keys, deletePrefix: remove, transaction, signal };
+    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal };
     return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
   const onFailure = async (line: string, error?: unknown) => {

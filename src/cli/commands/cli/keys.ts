@@ -6,7 +6,7 @@ import { quoteWordIfNeeded } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */
 
-const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect as another user.';
+export const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect as another user.';
 
 /**
  * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.

@@ -42,6 +42,8 @@ export interface StoreContext {
   readonly transaction: ShellTransaction;
   /** Lists the keys that start with `prefix`, quoted for the shell. */
   keys(prefix: string): Promise<string[]>;
+  /** Describes the locks whose keys start with `prefix`. Returns null if there are none. */
+  locks(prefix: string): Promise<Pick<StoreResult, 'text' | 'json'> | null>;
   /** Deletes the items whose keys start with a latin1 string (one character per byte), once the user confirms. */
   deletePrefix(prefix: string): Promise<StoreResult>;
   /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
@@ -185,6 +187,17 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       if (count === 0) printWildcardHint(argumentText(prefix));
       const isCutShort = signal.aborted || outputClosed.aborted;
       return remarkResult(`${isCutShort ? 'stopped after ' : ''}${pluralize(count, 'item')}`, { count });
+    },
+  },
+  locks: {
+    usage: 'locks [<prefix>]',
+    summary: 'list all locks, or those with a key prefix, with their holders and waiters',
+    example: 'locks lock:',
+    async run({ locks }, [prefix]) {
+      const found = await locks(argumentText(prefix));
+      if (found !== null) return { ...found, isSuccess: true };
+      printWildcardHint(argumentText(prefix));
+      return remarkResult('none', []);
     },
   },
   follow: {

@@ -41,6 +41,7 @@ async function newStore() {
         ],
         prefix,
       ),
+    locks: async () => null,
     deletePrefix: () => Promise.reject(new Error('unexpected prefix deletion')),
     show() {},
     signal: AbortSignal.abort(),
