@@ -75,7 +75,9 @@ FINAL_ERRORS = (404, 409, 412, 507)
 UNKNOWN_PARAMETER = re.compile('the parameter .?requestId.? is unknown')
 UPGRADE_HINT = 'Writes need request IDs. Upgrade all nodes to raftkv 1.1.0 or later, then run `raftkv upgrade finish`.'
 IDS_FULL_HINT = 'The records of request IDs are full (REQUEST_IDS_FULL). See "Request IDs" in docs/guides/sizing.md.'
-UNKNOWN_ROUTE = 'no route matches this path'
+# Nodes before 1.2.0 report an unknown route with this message, and without a reason.
+UNKNOWN_ROUTE_MESSAGE = 'no route matches this path'
+NODES_HINT = "nodes must be a list such as ['10.0.0.1:15211']. A URL must have no path, and a scheme matching `tls`."
 ADDRESS_HINT = "Check that each address has a node's httpPort, and that `tls` matches the cluster's TLS settings."
 
 Item = namedtuple('Item', 'value cas')
@@ -158,13 +160,13 @@ class RaftkvError(Exception):
 
 class Store:
     def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix=None):
-        """`nodes` lists each node's 'host:httpPort', and `tls` is an ssl.SSLContext. `timeout` is in seconds.
+        """`nodes` lists each node's 'host:httpPort' or URL, and `tls` is an ssl.SSLContext. `timeout` is in seconds.
 
         A write that may have been applied is resent for at most nine minutes. `marker_prefix` is ignored.
         """
-        nodes = [] if isinstance(nodes, str) else list(dict.fromkeys(nodes))
-        if not nodes or not all(isinstance(node, str) and '/' not in node for node in nodes):
-            raise ValueError("nodes must be a list such as ['10.0.0.1:15211']")
+        nodes = [] if isinstance(nodes, str) else list(dict.fromkeys(_address(node, tls) for node in nodes))
+        if not nodes:
+            raise ValueError(NODES_HINT)
         self._nodes = nodes
         self._tls, self._timeout = tls, timeout
         self._pools = {}
@@ -173,9 +175,17 @@ class Store:
         self._headers = {'Authorization': f'Basic {login}'} if user else {}
 
     def get(self, key):
-        """Returns an Item, or None."""
+        """Returns an Item, or None. A counter's value can end in spaces, which int() ignores."""
         response = _expect(self._send('GET', _path(key)), 200, 404)
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
+
+    def keys(self, prefix=''):
+        """Yields the keys under the prefix, in byte order, a page at a time. Needs raftkv 1.2.0."""
+        path = f'/items?prefix={quote(prefix, safe="")}&values=false'
+        while path:
+            page = json.loads(_expect(self._send('GET', path), 200).body)
+            yield from (_text(item, 'key') for item in page['items'])
+            path = page['next']
 
     def set(self, key, value, **options):
         """Takes `request_id`, and `ttl` or `keepTtl`."""
@@ -360,11 +370,11 @@ class Store:
                 connection = self._reuse_or_connect(node, method)
                 connection.request(method, path, body, {**self._headers, **headers})
                 if not wait:
-                    return self._receive(node, connection, method)
+                    return self._receive(node, connection, method, path)
             # Waits outside OpenSSL, so that a fork can go ahead.
             _wait_until_readable(connection.sock, wait + NODE_TIMEOUT_SECONDS)
             with _fork_guard().request():
-                return self._receive(node, connection, method)
+                return self._receive(node, connection, method, path)
         except BaseException as error:
             # Also after Ctrl-C, because a request that is left waiting would be given the lock.
             if connection:
@@ -373,7 +383,7 @@ class Store:
                 raise
             return Response(failure=_network_failure(node, error), is_uncertain=connection is not None)
 
-    def _receive(self, node, connection, method):
+    def _receive(self, node, connection, method, path):
         sock = connection.sock
         response = connection.getresponse()
         status = response.status
@@ -385,7 +395,7 @@ class Store:
         result = Response(status, cas, response.read(), ttl=response.getheader('Raftkv-TTL'))
         if not response.will_close:
             self._pool().idle[node].append(connection)
-        is_from_node = _is_from_item_api(method, result)
+        is_from_node = _is_from_item_api(method, path, result)
         self._has_reached_node |= is_from_node
         details = _json_object(result.body) if is_from_node and status >= 400 else {}
         is_old_node = UNKNOWN_PARAMETER.match(details.get('error', ''))
@@ -572,8 +582,15 @@ def _text(change, name):
     return base64.b64decode(change[f'{name}Base64']).decode(errors='surrogateescape')
 
 
+def _address(node, tls):
+    address = node.removeprefix('https://' if tls else 'http://').rstrip('/') if isinstance(node, str) else ''
+    if not address or '/' in address:
+        raise ValueError(NODES_HINT)
+    return address
+
+
 def _path(key):
-    return f'/items/{quote(key, safe="")}'
+    return f'/items/{quote(key, safe="", errors="surrogateescape")}'
 
 
 def _with_request_id(path, request_id):
@@ -614,12 +631,15 @@ def _json_object(body):
     return {}
 
 
-def _is_from_item_api(method, response):
+def _is_from_item_api(method, path, response):
     """Another server's 404 must not look like a missing item, nor its 200 like a value or a commit."""
     if response.status >= 300:
         details = _json_object(response.body)
         # The admin port's errors have no code. A proxy that rewrites paths gets a node's 404 for an unknown route.
-        return bool(details.get('code')) and {'error', 'remedy'} <= details.keys() and details['error'] != UNKNOWN_ROUTE
+        is_unknown_route = details.get('reason') == 'UNKNOWN_ROUTE' or details.get('error') == UNKNOWN_ROUTE_MESSAGE
+        return bool(details.get('code')) and {'error', 'remedy'} <= details.keys() and not is_unknown_route
+    if 'values=false' in path:
+        return {'items', 'next'} <= _json_object(response.body).keys()
     if method == 'POST':
         return {'cas', 'results'} <= _json_object(response.body).keys()
     return response.status == 204 if method == 'DELETE' else response.cas.isdigit()

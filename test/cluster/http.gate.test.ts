@@ -59,10 +59,13 @@ it('a stream resumes on another node when its node is killed, without losing a c
 });
 
 it.skipIf(!hasBrowser)('the example page shows a configuration live, whichever node dies', async () => {
-  const server = createServer((_, response) => {
+  const server = createServer(({ url }, response) => {
     const page = readFileSync(PAGE, 'utf8');
     response.setHeader('content-type', 'text/html');
-    response.end(page.replace(/127\.0\.0\.1:1521([123])'/g, (_all, id: string) => `127.0.0.1:${portOf(Number(id))}'`));
+    // The page's own path ends each node's address, which is a slash by default.
+    response.end(
+      page.replace(/127\.0\.0\.1:1521([123])'/g, (_all, id: string) => `127.0.0.1:${portOf(Number(id))}${url}'`),
+    );
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => void server.close());
@@ -91,4 +94,6 @@ it.skipIf(!hasBrowser)('the example page shows a configuration live, whichever n
   }, portOf(3));
   expect(status).toBe(204);
   await shows('round');
+  await page.goto(`${origin}/wrong`);
+  await page.getByText(/^Cannot read .*\/wrong\/items/).waitFor();
 });

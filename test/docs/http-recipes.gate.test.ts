@@ -15,7 +15,7 @@ function testedBlocks(page: string): string[] {
   return Array.from(text.matchAll(/^```\w+ tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
 }
 
-const [curlLoop = '', pythonLoop = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
+const [curlLoop = '', pythonLoop = '', claimScript = '', getScript = ''] = testedBlocks('guides/other-languages.md');
 const [markerScript = ''] = testedBlocks('reference/older-releases.md');
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
@@ -155,6 +155,17 @@ describe.skipIf(!hasCurl)('the script that claims a job', () => {
     expect(await claim('unknown', 'a', [await startLossyProxy(), closedPort(), closedPort(1)])).toBe(2);
     expect([await claim('unknown', 'b'), await claim('unknown', 'a')]).toEqual([1, 0]);
   });
+});
+
+it.skipIf(!hasCurl)('the script that reads an item tells a missing item from a wrong address', async () => {
+  const base = `http://127.0.0.1:${httpPorts[0]}`;
+  await fetch(`${base}/items/credit`, { method: 'PUT', body: '7' });
+  for (const url of [base, `${base}/`]) {
+    expect(await run(getScript, [], url, 'credit')).toMatchObject({ status: 0, stdout: '7\n' });
+    expect(await run(getScript, [], url, 'none')).toMatchObject({ status: 1 });
+  }
+  for (const url of [`${base}/kv`, `http://127.0.0.1:${cluster.node(1).adminPort}`])
+    expect(await run(getScript, [], url, 'credit')).toMatchObject({ status: 2 });
 });
 
 it.skipIf(!hasCurl)('a resent transaction with a marker key counts once', async () => {

@@ -23,6 +23,7 @@ def skip(seconds):
 
 def report_all_calls(store):
     report(lambda: store.get('a'))
+    report(lambda: list(store.keys('a')))
     report(lambda: store.set('a', '1'))
     report(lambda: store.delete('a'))
     report(lambda: store.lock('a', ttl=5).__enter__())
@@ -72,7 +73,7 @@ async function python(code: string): Promise<string[]> {
   return stdout.trimEnd().split('\n');
 }
 
-const forAllCalls = (pattern: RegExp): unknown[] => Array(5).fill(expect.stringMatching(pattern));
+const forAllCalls = (pattern: RegExp): unknown[] => Array(6).fill(expect.stringMatching(pattern));
 
 describe.skipIf(!hasPython)('the Python client', () => {
   useNode({ settings: { limits: { storeBytesMax: 2 * 1024 * 1024 } } });
@@ -81,6 +82,11 @@ describe.skipIf(!hasPython)('the Python client', () => {
     ['the admin port', '[admin]', /^MESSAGE_INVALID.*httpPort/],
     ['the memcached port', '[memcached], timeout=0', /^NOT_DONE.*httpPort/],
     ["another server's 404", `[serve(404, b'[]')]`, /^MESSAGE_INVALID.*httpPort/],
+    [
+      'an unknown route',
+      `[serve(404, b'{"code":"NOT_FOUND","reason":"UNKNOWN_ROUTE","error":"","remedy":""}')]`,
+      /^MESSAGE_INVALID/,
+    ],
     ["another server's 200", `[serve(200, b'{}')]`, /MESSAGE_INVALID.*httpPort/],
     [
       'TLS on a plain port',
@@ -94,6 +100,28 @@ describe.skipIf(!hasPython)('the Python client', () => {
   it('does not take an unknown route for a missing item', async () => {
     const [line] = await python(`raftkv._path = lambda key: '/kv/items/' + key\nreport(lambda: store.get('a'))`);
     expect(line).toMatch(/^MESSAGE_INVALID/);
+  });
+
+  it('accepts a URL and a trailing slash, but never uses https without TLS', async () => {
+    const lines = await python(`
+store.set('credit', '7')
+for address in [f'{node}/', f'http://{node}/', f'https://{node}', f'http://{node}/kv']:
+    try: print(Store([address]).get('credit').value)
+    except ValueError: print('rejected')`);
+    expect(lines).toEqual(['7', '7', 'rejected', 'rejected']);
+  });
+
+  it('lists keys across pages, and deletes a listed binary key', async () => {
+    await ask(Number(cluster.node(1).httpPort), 'PUT /items/p%26%FF', { body: 'x' });
+    const lines = await python(`
+keys = [f'p&{i:04}' for i in range(1100)]
+def commit_all(**operation):
+    for i in range(0, len(keys), 50): store.commit({'key': key, **operation} for key in keys[i:i + 50])
+commit_all(op='set', value='')
+*listed, binary = store.keys('p&')
+commit_all(op='delete'), store.delete(binary)
+print(listed == keys, list(store.keys('p&')))`);
+    expect(lines).toEqual(['True []']);
   });
 
   it('logs a warning and keeps following while all nodes are down', async () => {
