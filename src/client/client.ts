@@ -78,11 +78,7 @@ export function assembleClient(
     incrIfValid: (key, by, validate, options) =>
       run('incr', key, (scope) => transactions.incrIfValid(key, by, validate, scope), options),
     createItem: (key, item) =>
-      run(item.command, key, (scope) =>
-        commands
-          .withOptions({ ...newItemOptions(item, scope), priority: item.isUpkeep ? 'urgent' : 'reserved' })
-          .createItem(key, item),
-      ),
+      run(item.command, key, (scope) => commands.withOptions(newItemOptions(item, scope)).createItem(key, item)),
     urgent: itemMethods(run, commands.withOptions({ priority: 'urgent' }), upkeep),
     upkeep: itemMethods(run, upkeep, upkeep),
     followShared: (key, signal) => streams.followShared(key, signal),
@@ -93,9 +89,10 @@ export function assembleClient(
   return { client, base64Items: base64Methods(run, commands) };
 }
 
-function newItemOptions({ signal, onSent }: NewItem, scope: CallScope | undefined): SendOptions {
+function newItemOptions({ signal, isUpkeep, onSent }: NewItem, scope: CallScope | undefined): SendOptions {
   return {
     signal: scope?.signal ?? signal,
+    priority: isUpkeep ? 'urgent' : 'reserved',
     onAttempt(count, isWrite, node) {
       onSent?.();
       scope?.onAttempt(count, isWrite, node);

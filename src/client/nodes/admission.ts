@@ -94,6 +94,14 @@ export class Admission {
     return factor * this.#meter.estimateMs(bytesInFlight + ownBytes) <= leftMs ? 'send' : 'wait';
   }
 
+  /**
+   * Whether a new lock may skip the queue: while locks have less in flight than the other calls. In strict order, a
+   * spike of other calls would make a few locks fail. Without the limit, a spike of locks would starve their releases.
+   */
+  mayMoveUp(call: WaitingCall, load: Load & Pick<Channel<Call>, 'priorityBytesInFlight'>, nowMs: number): boolean {
+    return 2 * load.priorityBytesInFlight < load.bytesInFlight && !this.rejects(call.deadlineMs - nowMs, nowMs);
+  }
+
   rejects(leftMs: number, nowMs: number, priority: Priority = 'ordinary'): boolean {
     const leftMsMin = priority === 'reserved' ? NEW_LOCK_SHARE_OF_TIMEOUT * this.#timeoutMs : this.#meter.neededMs();
     return this.#isOverloaded(nowMs) && leftMs < leftMsMin;

@@ -16,7 +16,7 @@ export type RequestEffect =
 export type Priority =
   /** Upkeep, which skips the queue and is never rejected. */
   | 'urgent'
-  /** A new lock or ephemeral key. These queue and can be rejected, but have a share of the connection reserved. */
+  /** A new lock or ephemeral key. Beyond a reserved share of the connection, it queues and can be rejected. */
   | 'reserved'
   | 'ordinary';
 
@@ -93,7 +93,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   blockedKeyCount = 0;
   // Owned by `SessionWindow`.
   number = 0;
-  // Owned by `PendingCalls`.
+  // Owned by `PendingCalls` and its queues.
   priority: Priority = 'ordinary';
   deadlineMs: number = Number.POSITIVE_INFINITY;
   // Of the latest attempt.
@@ -177,7 +177,8 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     this.sentAtMs = nowMs;
     this.bytesAhead = channel.bytesInFlight;
     channel.bytesInFlight += this.byteLength;
-    if (!this.skipsQueue) channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
+    if (this.priority === 'ordinary') channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
+    else channel.priorityBytesInFlight += this.byteLength;
     this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }

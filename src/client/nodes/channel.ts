@@ -42,7 +42,9 @@ export class Channel<Call> {
   sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
   /** The size of the calls that have no response yet, including those that have timed out. */
   bytesInFlight = 0;
-  /** When the last of the calls sent so far times out. Urgent calls do not count, because they are never held. */
+  /** The part of that which is urgent or reserved. */
+  priorityBytesInFlight = 0;
+  /** When the last ordinary call sent so far times out. The others do not count, because they can skip the queue. */
   lastDeadlineMs = 0;
   #state: ChannelState = 'dialing';
   #responseCount = 0;

@@ -59,6 +59,7 @@ export class Dispatcher {
 
   recordResponse(channel: Channel<Call>, call: Call, nowMs: number): void {
     channel.bytesInFlight -= call.byteLength;
+    if (call.priority !== 'ordinary') channel.priorityBytesInFlight -= call.byteLength;
     if (channel.state !== 'retired') this.#admissions[channel.name].recordResponse(call, nowMs);
   }
 
@@ -115,7 +116,8 @@ export class Dispatcher {
     if (queue.first === undefined || !this.#canSendOn(channel)) return;
     const nowMs = this.#clock.monotonicMs();
     let error: RaftkvError | undefined;
-    for (let call: Call | undefined = queue.first; call !== undefined; call = queue.first) {
+    const mayMoveUp = (call: Call) => this.#admissions[channel.name].mayMoveUp(call, channel, nowMs);
+    for (let call = queue.next(mayMoveUp); call !== undefined; call = queue.next(mayMoveUp)) {
       const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
       if (verdict === 'reject') {
         error ??= this.#rejectionError(channel);
@@ -123,7 +125,7 @@ export class Dispatcher {
         this.#pool.postponeProbes();
         this.#calls.fail(call, describeBacklog(channel.node.label), error);
       } else if (verdict === 'send' && this.#fitsWindow(call)) {
-        queue.take(call);
+        queue.delete(call);
         this.#send(call, channel, nowMs);
       } else {
         return;

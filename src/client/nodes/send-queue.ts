@@ -1,36 +1,31 @@
 import type { Call } from './call.ts';
 
-/**
- * The calls that wait for capacity on one connection: first the urgent ones, and then the rest, each in order.
- *
- * Reserved calls may move up for as many bytes as the others send. In strict order, a spike of other calls would make
- * a few locks fail. Without the limit, a spike of locks would starve their own releases.
- */
+/** The calls that wait for capacity on one connection: first the urgent ones, and then the rest, each in order. */
 export class SendQueue {
   readonly #urgent = new Fifo();
   readonly #ordinary = new Fifo();
   /** These are in `#ordinary` too, so later calls for their keys cannot overtake them. */
   readonly #reserved = new Fifo();
-  /** Reserved calls move up unless this is negative. Neither side can save up more than one call's bytes. */
-  #creditBytes = 0;
 
   get first(): Call | undefined {
-    return this.#urgent.first ?? (this.#creditBytes >= 0 ? this.#reserved.first : undefined) ?? this.#ordinary.first;
+    return this.#urgent.first ?? this.#ordinary.first;
+  }
+
+  /** Like `first`, but first makes the oldest reserved call urgent if no other is, and `mayMoveUp` agrees. */
+  next(mayMoveUp: (call: Call) => boolean): Call | undefined {
+    const call = this.#reserved.first;
+    if (call !== undefined && this.#urgent.first === undefined && mayMoveUp(call)) {
+      this.delete(call);
+      call.priority = 'urgent';
+      this.add(call);
+    }
+    return this.first;
   }
 
   /** A call that is already waiting keeps its place. */
   add(call: Call): void {
     (call.skipsQueue ? this.#urgent : this.#ordinary).add(call);
     if (call.priority === 'reserved') this.#reserved.add(call);
-  }
-
-  /** Removes a call that is being sent. */
-  take(call: Call): void {
-    this.delete(call);
-    this.#creditBytes =
-      call.priority === 'reserved'
-        ? Math.max(this.#creditBytes, 0) - call.byteLength
-        : Math.min(this.#creditBytes, 0) + call.byteLength;
   }
 
   delete(call: Call): void {

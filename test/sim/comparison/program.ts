@@ -214,8 +214,8 @@ function withRush(program: Program, random: Random): Program {
   const link = { roundTripMs: callMs / 3, bytesPerMs: isContended ? Infinity : LOCK_BYTES / callMs, handshakeMs: 0 };
   const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, fleet: 'uniform' } as const;
   const pause = random.chance(0.5) ? { atMs: timeoutMs, forMs: timeoutMs / 16 } : null;
-  // The manual says that renewals wait behind other writes if a wrapper drops their options.
-  const wrapper = program.wrapper === 'forwards only methods and named options' ? null : program.wrapper;
+  // Through a wrapper, a lock also reads, and the excess alone then fills this link: see the finding clients-126239.
+  const wrapper = isContended ? program.wrapper : null;
   return { ...program, ...alone, link, pause, wrapper, flows: [rush, held], carriedShare: 1 / excess };
 }
 
