@@ -94,7 +94,9 @@ export class TicketWait {
       // A client that was ahead may have withdrawn the request that this one relied on.
       if (ahead === 0 && wasBehind) this.#requestTime(view, false);
       wasBehind = ahead > 0;
-      const leftMs = stall.sinceMs + skipDelayMs(ahead, timeoutMs) - clock.monotonicMs();
+      // The barrier that a stopped leader leaves can be a million tickets, but stands for only one turn.
+      const delayMs = Math.min(skipDelayMs(ahead, timeoutMs), timeoutMs + TURN_MS_MAX);
+      const leftMs = stall.sinceMs + delayMs - clock.monotonicMs();
       if (leftMs <= 0 && (ahead <= 0 || isRead)) return 'due';
       view = (await this.#awaitChange(Math.min(leftMs, lingerMs))) ?? (await this.#read());
     }
