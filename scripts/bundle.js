@@ -6,8 +6,11 @@ import { buildLessons, buildPage } from './page.js';
 
 /**
  * Bundles the modules in `build/` and their dependencies into a few files, because Node.js takes longer to resolve and
- * open hundreds of modules than to compile them (docs/internals/design/performance.md, "Bundling"). Code that a command
- * imports lazily stays in a separate chunk.
+ * open hundreds of modules than to compile them. Code that a command imports lazily stays in a separate chunk.
+ *
+ * `raftkv cli` has a file of its own, as a node does, because scripts call it in loops. That enlarges the package, but
+ * loading fewer chunks gains only about half as much. The compile cache adds little to that, is missing in Node.js 20,
+ * and needs a directory that no other user can write.
  */
 const [, , OUT] = process.argv;
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));

@@ -14,7 +14,7 @@ const LARGE_VALUE_BYTES = 16 * 1024;
 /**
  * How long background work pauses after a slice if a write is in flight or a client has just connected. The pause frees
  * the CPU for the threads that write the log, and lets the node accept waiting clients, which Node.js does one per
- * event loop iteration (docs/internals/design/performance.md, "Time slicing for background work").
+ * event loop iteration.
  */
 const PAUSE_BETWEEN_SLICES_MS = 1;
 

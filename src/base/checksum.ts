@@ -4,6 +4,8 @@ import { crc32 } from 'node:zlib';
  * CRC-32 helpers that avoid reading the same bytes repeatedly. A log entry is checksummed in the frame to each
  * follower, in its WAL record, and for the digest that the next entry refers to. The CRC-32 of a large entry is
  * therefore computed once, cached, and combined with the CRC-32 of whatever precedes it.
+ *
+ * Checksumming only headers would require a new proof that torn writes can be told from corruption.
  */
 
 /** Below this length, recomputing a checksum is about as fast as combining two, so it is not cached. */

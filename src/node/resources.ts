@@ -31,9 +31,13 @@ const SEMI_SPACE_BYTES_MAX = 8 * 1024 * 1024;
 type GcEntry = PerformanceEntry & { readonly detail: { readonly kind: number } };
 
 /**
- * Keeps the heap small under light load, and full collections rare under heavy load
- * (docs/internals/design/performance.md, "Heap growth"). The flags are process-wide, so call this only in a process
- * dedicated to one node.
+ * Keeps the heap small under light load, and full collections rare under heavy load. The flags are process-wide, so
+ * call this only in a process dedicated to one node.
+ *
+ * V8 starts a full collection when the heap has grown by some factor. A node's heap is small, but request buffers count
+ * toward the growth, so a low factor causes several collections per second under heavy load. A high factor lets a
+ * lightly loaded node fill with dead buffers. The factor therefore follows the frequency of full collections. The flags
+ * are set at run time, so that they work however the node is started.
  */
 export function tuneGarbageCollector(): void {
   const userSizesSemiSpace = /semi[-_]space/.test(`${process.execArgv} ${process.env['NODE_OPTIONS']}`);

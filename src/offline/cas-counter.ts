@@ -7,8 +7,13 @@ import { COUNTER_VALUE_MAX } from '../base/uint64.ts';
  *
  * Two restores of the same backup share nothing but the time of day, so the start depends on the clock alone: it is the
  * current value of a ceiling that rises faster than any cluster issues CAS values. Adding a margin to the restored
- * counter would not work: it starts both restores at the same value. See docs/internals/design/membership.md,
- * "CAS values increase across restores", for the proof and its assumptions.
+ * counter would not work: it starts both restores at the same value. See docs/internals/design/membership.md, "CAS
+ * values increase across restores", for the assumptions.
+ *
+ * The ceiling is `2^48 + 1024t`, with t in Unix milliseconds, and no cluster exceeds it. A new cluster starts at 0, a
+ * restored or recovered one at the ceiling, and both count more slowly than the ceiling rises. Release 0.1.0 keeps the
+ * restored counter and 0.2.0 starts at `max(counter + 2^40, 1024t)`, so 256 successive restores by those releases also
+ * stay below it.
  */
 
 /** How fast the ceiling rises. A million writes per second is far beyond what a cluster sustains. */

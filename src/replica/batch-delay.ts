@@ -14,13 +14,16 @@ export const DELAY_WHILE_CLIENTS_CONNECT_MS_MAX = 2;
 
 /**
  * Decides whether a batch of reads or writes stays open for another event loop iteration. Every batch costs messages,
- * so a batch waits while more requests are likely to arrive (docs/internals/design/raft.md,
- * "Batch delay"). Correctness does not depend on this. The first matching rule wins:
+ * so a batch waits while more requests are likely to arrive. Correctness does not depend on this. The first matching
+ * rule wins:
  *
  * 1. A client has just connected: wait. Node.js accepts one connection per iteration, so more may be queued.
  * 2. A single client sent the whole batch and the preceding request: close, since no other client is active.
  * 3. Fewer requests are pending than last time: wait. Clients that received their responses together tend to send their
  *    next requests together. A busy node sleeps until they arrive; any other polls for a few iterations.
+ *
+ * Without rule 3, clients would split into alternating groups. To measure the effect, run
+ * `npm run profile -- --operation get --connections 8`.
  */
 export class BatchDelay {
   /** How many pending requests to wait for (rule 3), estimated from the previous batch. */

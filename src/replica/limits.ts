@@ -29,7 +29,8 @@ export interface ReplicaLimits extends ConfiguredLimits, Pick<CoreOptions, 'appe
   readonly batchBytesMax: number;
   /**
    * Time budget for all background work in one event loop iteration. It adds to the latency of small requests, each of
-   * which spans a few iterations (docs/internals/design/performance.md, "Time slicing for background work").
+   * which spans a few iterations: a `set` pays for it three times. Applying entries may take ten times as long, because
+   * replies are waiting.
    */
   readonly longWorkMs: number;
   /** How many bytes of an entry are applied between checks of the time slice: about 0.2 ms of work. */

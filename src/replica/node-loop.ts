@@ -49,8 +49,7 @@ export interface LoopHandler {
  * 5. Pending admin requests are polled, and the timer is rearmed.
  *
  * `step` is therefore not reentrant: when it returns, the core has changed, but no component has been notified or has
- * stepped the core again (docs/internals/design/raft.md, "Components are notified after a step"). Actions have four
- * triggers:
+ * stepped the core again. Actions have four triggers:
  *
  *   `run`                   an external event: a frame, a completed WAL write or an admin request
  *   `runInBackground`       background file I/O has completed
@@ -61,6 +60,9 @@ export interface LoopHandler {
  * callback.
  *
  * After `stop`, no more actions run, and new requests fail at the end of the iteration.
+ *
+ * Notifying during a step would require every component to be reentrant. Queueing inputs would invalidate what a
+ * component had just checked, and require a callback for every result.
  */
 export class NodeLoop {
   readonly core: CoreView;

@@ -8,6 +8,12 @@ const PAUSE_DETECTION_TICKS = 2;
 /**
  * The loop's only timer. It counts elapsed ticks, so that the node can sleep through ticks in which nothing would
  * happen.
+ *
+ * Waking an idle process is expensive, because its caches are cold, so an idle follower wakes only for heartbeats. If
+ * its timer fires late, the process was paused, so it reads pending input before concluding that the leader is dead.
+ *
+ * Longer ticks would slow down failover, because election jitter is counted in ticks. Less frequent heartbeats would
+ * let a single late one trigger an election.
  */
 export class Ticker {
   readonly #clock: Clock;

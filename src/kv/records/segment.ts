@@ -2,8 +2,8 @@ import type { LargeValue } from './large-value.ts';
 
 /**
  * The memory layout of items: binary records packed into large buffers called segments. The garbage collector sees a
- * segment as one object, no matter how many items it holds, and writing an item creates no garbage
- * (docs/internals/design/performance.md, "Items are stored off the heap").
+ * segment as one object, no matter how many items it holds, and writing an item creates no garbage. Segments are
+ * compacted incrementally. Size classes, as in memcached, would strand memory when value sizes change.
  *
  * ```
  *  large-value.ts ◀─ segment.ts ◀─ record-allocator.ts ◀─ key-table.ts (with key-hash.ts), expiry-queue.ts

@@ -88,6 +88,9 @@ export class Sender extends Component {
  * - every entry, if it has subscribers, or a recent read that may have started a subscription.
  *
  * Safety does not depend on this: dropping a message here only delays a follower.
+ *
+ * The replica makes this decision, because the core does not know where clients are connected. Heartbeat responses
+ * report a follower's subscribers, so a read counts until the next response.
  */
 class CommitNotifier {
   /** The newest unsent `commit` message per follower. A later append carries the same information and discards it. */

@@ -116,6 +116,8 @@ export class ClusterClock extends Component {
   /**
    * Discards all samples if the wall clock has jumped relative to the monotonic clock. While a machine is suspended,
    * only its wall clock advances, so old responses (already processed or still in the sockets) would look fresh.
+   *
+   * Reconnecting would also flush them, but followers would take the closed connections for a leader failure.
    */
   #detectClockJump(nowMs: number): void {
     if (Math.abs(this.context.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
@@ -167,6 +169,10 @@ interface ClockSample {
 /**
  * The leader's samples of its peers' clocks, taken from heartbeat responses. Samples arrive at most once per
  * `heartbeatIntervalMs`, and only one heartbeat per peer is timed at once.
+ *
+ * The leader knows when it sent the heartbeat, so it can bound a sample's age. Unsolicited samples would have no known
+ * age. If all nodes were suspended together, as with `docker pause`, old samples would wait in the sockets and look
+ * fresh, and newly stored items would expire immediately.
  */
 class PeerClocks {
   readonly #context: ReplicaContext;

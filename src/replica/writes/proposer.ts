@@ -364,6 +364,9 @@ export class LocalWriteBatch implements ResultSink {
    *
    * Authors are removed here if `level` is too low for them, and not when the batch is built. A node that has just
    * started accepts writes before it knows the cluster level, but sends them only after it has caught up.
+   *
+   * A batch that is in flight while the level rises can still be applied without authors. Its commands cannot use a
+   * session that a logged-in user owns; if that rejects a resume, the node asks the client to retry.
    */
   send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean, level: number): boolean {
     if (this.#hasAuthors && level < AUTHOR_LEVEL) {

@@ -364,7 +364,12 @@ const MISNAMED_GAUGES = [
 /** Sampling interval for event loop delay. The default of 10 ms would double the CPU usage of an idle node. */
 const EVENT_LOOP_SAMPLE_MS = 50;
 
-/** Holds the default process metrics of `prom-client`. */
+/**
+ * Holds the default process metrics of `prom-client`.
+ *
+ * Nothing else counts with `prom-client`, because that would allocate for every value and make every layer depend on
+ * it.
+ */
 const processMetricsRegistry = new Registry();
 collectDefaultMetrics({ register: processMetricsRegistry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLE_MS });
 for (const name of MISNAMED_GAUGES) processMetricsRegistry.removeSingleMetric(name);

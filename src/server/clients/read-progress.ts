@@ -26,6 +26,15 @@ interface DatedConnection {
  * has waited as long. So a sample of that epoch counts only once everything that a queue held at the time has left it:
  * when the queue has been empty, or has delivered as much as it can hold. No local clock is compared, because they may
  * all stop while a machine is suspended.
+ *
+ * - The listen backlog has been empty when an event loop iteration accepts no connection. It can hold `backlogMax`
+ *   connections.
+ * - A socket has been empty when a poll reads less than it could. Once per epoch, the node polls paused sockets too,
+ *   and holds what it reads. On Linux, a socket can hold the limit in `tcp_rmem`.
+ * - With TLS, no request waits in the backlog, and a byte arrives when its TLS record is complete.
+ *
+ * A copy that waits for a lock, or for the rest of its body, has a known ID. It moves to the current epoch for as long
+ * as it is not late and has no record.
  */
 export class ReadProgress {
   readonly #services: Services;

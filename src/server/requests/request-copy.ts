@@ -19,6 +19,9 @@ const scratchCommand = new WriteCommand();
 /**
  * One copy of a write that has a request ID. It labels what it proposes, and the state machine decides whether that
  * runs (`kv/request-records.ts`).
+ *
+ * A waiter's failed attempts are not recorded, and it looks for a record every five seconds. If its client disconnects,
+ * nothing is recorded, because the client may be waiting on another node.
  */
 export class RequestCopy implements Proposer {
   readonly #block = Buffer.allocUnsafe(REQUEST_BLOCK_BYTES);

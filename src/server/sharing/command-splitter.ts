@@ -13,6 +13,13 @@ const scratchPartCommand = new WriteCommand();
  * Proposes the writes of a node's clients. A large command is split into parts, so that other clients' writes can be
  * committed in between (docs/internals/design/raft.md, "Large commands are sent in parts"). Only one command is split
  * at a time. Others are proposed whole, as are all commands while the cluster level is too low for parts.
+ *
+ * - A replica's buffer is always a prefix of one command (`kv/sessions.ts`): a first part resets it, an out-of-sequence
+ *   part is ignored, and a new session starts empty.
+ * - Snapshots and digests include the buffer, which remains if its member is removed midway.
+ * - Later requests on the connection are proposed after the last part.
+ * - If a part fails, the client gets the error and the rest are not sent. If another process ends the session midway,
+ *   the outcome is reported as unknown; that is too rare to justify resending everything.
  */
 export class CommandSplitter implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;

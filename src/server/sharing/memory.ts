@@ -15,6 +15,9 @@ export interface MemoryHolder {
  * Accounts for all memory that the port holds for its clients. As the total grows, the port first reads less from each
  * client (`share`). At the limit, it evicts the connections that have held the most for the longest. A client that
  * sends a request and reads its reply is therefore served, whatever the others hold.
+ *
+ * The budget is shared because a per-connection limit that suits one client is too generous for thousands. Rejecting
+ * the next request at the limit would punish the wrong client.
  */
 export class PortMemory {
   /** An upper bound, because it includes values that the store also references. */

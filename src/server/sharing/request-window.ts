@@ -1,6 +1,14 @@
 /**
- * Keeps a flood of pipelined requests in the connections' input, where it delays only its senders
- * (docs/internals/design/performance.md, "Pipelines take turns").
+ * Keeps a flood of pipelined requests in the connections' input, where it delays only its senders.
+ *
+ * A few hundred connections can submit seconds of work at once, and every renewal and heartbeat would wait behind it.
+ * Beyond a few requests in flight, a connection therefore needs space in the window, and connections take turns while
+ * it is full. A time budget per iteration would not work, because most of a request's cost comes after the iteration
+ * that reads it.
+ *
+ * - A request leaves the window when its result arrives. Unread replies, open transactions and lock waiters take no
+ *   space, and closing a connection frees none early.
+ * - Reads have their own window, so that a stalled disk does not hold them up.
  */
 import type { Clock } from '../../base/clock.ts';
 import type { Failure } from '../../replica/failure.ts';

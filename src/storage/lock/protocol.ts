@@ -15,11 +15,20 @@ import {
 } from './record.ts';
 
 /**
- * The lock protocol (docs/internals/design/storage.md, "Why the lock is exclusive"). A process acquires the lock
- * by creating a file named after the next *generation* number; the highest generation owns the lock.
+ * The lock protocol. A process acquires the lock by creating a file named after the next *generation* number; the
+ * highest generation owns the lock.
  *
  * The protocol is written as generators that yield file operations and receive their results, so that it can run
  * synchronously or asynchronously and tests can interleave two processes at every operation.
+ *
+ * The lock is exclusive however slow disks and processes are, provided that clock rates agree within a few percent
+ * (`test/storage/lock/interleavings.test.ts`):
+ *
+ * - The holder may act for `LEASE_MS` from the start of its last renewal. Renewal fails if a higher generation exists.
+ * - A contender that sees no change for `TAKEOVER_WAIT_MS` creates the next generation, then rereads the record. If it
+ *   is still unchanged, the last renewal predates the watch, so the holder has stopped. If it changed, a renewal may
+ *   just have succeeded, and the contender waits as long again.
+ * - An incomplete claim proves nothing about the previous holder, so finding one also requires watching.
  */
 
 /** A file operation in the lock directory. Each lock file is named after its generation number. */

@@ -13,6 +13,8 @@ import type { PidScope, ProcessLookup, ProcessState } from './record.ts';
 /**
  * The operating system interface of the data directory lock: process lookup and file operations in the lock directory.
  * The file system does not need to support file locks or hard links.
+ *
+ * Linux and macOS identify the holder by its pid, and Windows by an open file in `%LOCALAPPDATA%\raftkv\processes`.
  */
 
 /** The identity of the current process, and a way to look up other processes on the same machine. */
