@@ -6,7 +6,8 @@ import { quoteFunctions } from './quoted-source.js';
 
 /**
  * Bundles each page into one HTML file with its script, styles and font, and a content security policy that allows
- * nothing else (docs/internals/architecture.md, "Cluster feed and live page").
+ * nothing else. With one file and no framework, the policy can name the script and styles by hash, and no asset is
+ * missing if the node stops.
  */
 const SOURCE = 'src/page';
 const FONT = '@fontsource-variable/atkinson-hyperlegible-next';

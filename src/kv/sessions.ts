@@ -37,10 +37,12 @@ export interface UnfinishedCommand {
 }
 
 /**
- * The proposer session table, which ensures that each batch takes effect at most once (dissertation §6.3; the proof is
- * in docs/internals/design/raft.md, "Exactly-once writes"). A batch is applied only if it is the next in its proposer's
- * current session. A proposer resends every batch that it has not seen applied, oldest first, so skipping duplicates
- * and batches after a gap loses nothing.
+ * The proposer session table, which ensures that each batch takes effect at most once (dissertation §6.3). A batch is
+ * applied only if it is the next in its proposer's current session. A proposer resends every batch that it has not seen
+ * applied, oldest first, so skipping duplicates and batches after a gap loses nothing.
+ *
+ * Session ids from a clock or an on-disk counter could repeat after a rollback, and writes would be dropped as
+ * duplicates. The random number alone would not show which of two processes is newer.
  */
 export class ProposerSessions {
   readonly #sessionsByProposer = new Map<number, SessionRow>();

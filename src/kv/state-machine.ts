@@ -316,5 +316,9 @@ interface BatchProgress {
 /**
  * The maximum number of expired items removed per log entry, in addition to one per command. It affects the replicated
  * state, so it must be the same on all nodes.
+ *
+ * Items are freed in order of expiration time and then key, so all replicas agree. If nodes freed memory at their own
+ * pace, their sizes would differ, and a full store would reject different writes on each. Changing the number requires
+ * a new cluster level.
  */
 const EXPIRED_ITEMS_PER_ENTRY_MAX = 256;

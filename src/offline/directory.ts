@@ -202,6 +202,9 @@ export function checkEmpty(directory: string): void {
  *        │
  *        ▼
  *   node-N/              the new data, with the old data in before-recovery-<time>/
+ *
+ * Renaming the whole directory with a copy as fallback would leave a rarely tested path. Building in place could lose
+ * both versions.
  */
 const STAGING_DIRECTORY = 'unfinished';
 const REPLACEMENT_DIRECTORY = 'replacement';

@@ -208,8 +208,12 @@ const SLOW_LEADER_BACKOFF_MS_MIN = 30_000;
 const SLOW_LEADER_BACKOFF_MS_MAX = 30 * 60_000;
 
 /**
- * Transfers leadership away from a slow node. The other rules do not undo this: `DominantWriterRule` avoids slow nodes,
- * and a node that `DiskHealthRule` has left declines leadership.
+ * Transfers leadership away from a slow node. Four rules prevent flapping:
+ *
+ * - A busy node (`node/workload.ts`) is never slow, because its load would follow the leadership.
+ * - A node's transfers are 30 seconds apart, doubling up to 30 minutes.
+ * - `DominantWriterRule` avoids a node that was slow within the last minute.
+ * - A node that `DiskHealthRule` has left because of its slow disk declines leadership for ten minutes.
  */
 class SlowLeaderRule extends Rule {
   #attemptTick = Number.NEGATIVE_INFINITY;

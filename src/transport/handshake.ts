@@ -114,6 +114,8 @@ export interface LocalIdentity extends NodeIdentity {
    * Whether a process with a different incarnation is already connected as node `id`
    * (docs/internals/design/membership.md, "Duplicate node ids are refused"). The id is freed immediately when that
    * process exits, or after `silentKeepAlivesMax` intervals if its machine or the network fails.
+   *
+   * Probing the existing process instead would evict a node that had only paused.
    */
   isIdInUse(id: number, incarnation: number): boolean;
 }

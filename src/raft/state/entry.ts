@@ -17,8 +17,10 @@ import type { Entry, EntryKind } from './types.ts';
  * 28  payload       for a level entry: u64 cluster level
  * ```
  *
- * The digests form a hash chain (docs/internals/design/raft.md, "Log digest chain"): two logs that
- * contain the same entry also contain the same earlier entries.
+ * The digests form a hash chain (docs/internals/design/raft.md, "Log digest chain"): two logs that contain the same
+ * entry also contain the same earlier entries. Storing an entry's digest in its own header would compare what the
+ * leader once wrote, not the bytes that the follower has. A cryptographic hash would cost more than all other work on a
+ * small entry.
  *
  * A proposer leaves the first `ENTRY_HEADER_BYTES` of its buffer free, and the leader fills in the header in place.
  */

@@ -20,6 +20,9 @@ import { assertLeader, RejectedError, runLeaderRequest } from './leader-requests
  * entry, every replica computes a digest of its state in time slices and sends it to all members. A replica whose
  * digest differs from that of a majority of voters takes itself out of service. Digests are accepted only from the node
  * that computed them, so no single node can force another out of service. The leader also reports the result.
+ *
+ * An incremental digest would cost two hashes per write and never recheck stored items. Snapshot files cannot be
+ * compared, because nodes take them at different indexes.
  */
 
 /**

@@ -25,6 +25,12 @@ import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
  * bootstrapping a second cluster. First, it listens for a while, because members it does not know about keep dialing
  * it. Second, initial members exchange their node lists. No node bootstraps while the lists differ or an unlisted node
  * with the same cluster name is trying to connect.
+ *
+ * Raft requires initial voters that have identical state and have promised nothing. Only members in term 0 with an
+ * empty log pass the first configuration on, so an old copy of an empty directory cannot use it to rejoin later.
+ *
+ * If member lists are edited between starts, two first configurations can list one directory. It accepts the first to
+ * arrive. The two clusters have different ids, so each write belongs to exactly one.
  */
 
 /**

@@ -276,6 +276,8 @@ export class RemovalDetector extends Component {
    * Handles a peer's refusal on the grounds that its committed configuration lists this node as removed. This is the
    * only way a node learns that its removal is complete. The node exits only when a majority of the other known voters
    * agree, because a single peer may have an outdated configuration from before this node was added again.
+   *
+   * Only outgoing connections count, because anyone can connect and claim to be a member.
    */
   handleRemovalNotice(peer: NodeId): void {
     const { id: self, eligibility, configurations } = this.core;

@@ -28,6 +28,9 @@ const ISOLATED_AFTER_ELECTION_TIMEOUTS = 10;
  * Dialing alternates between a node's address in `cluster.json` and its address in the log until one works. Either can
  * be outdated: the file after `raftkv member update`, or the log after all addresses were changed in the file. The
  * handshake refuses a node with an unexpected id, so a wrong address only costs time.
+ *
+ * Preferring the newer address would force operators to version their edits. `test/cluster/pods.long.test.ts` tests
+ * changing addresses.
  */
 export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   /**

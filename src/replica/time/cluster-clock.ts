@@ -16,6 +16,9 @@ import type { TimedHeartbeatReply } from '../peers/messages.ts';
  * Writes wait until the leader has clock samples from a majority. This happens at the start of a term and after a long
  * process pause, when the leader's own clock may be wrong and the responses in its sockets may be as old as the pause
  * (docs/internals/design/time.md, "A leader waits for a majority of clocks").
+ *
+ * Stepping down after a pause would not help, because the successor may have been suspended too. Freezing the time
+ * would make it jump later.
  */
 
 /** How often the leader checks for clock skew. */

@@ -170,6 +170,9 @@ interface OpenSession {
  *   effect.
  * - *At least once:* a batch stays queued until it is applied, even if its clients have timed out. After
  *   `markAllUnsent`, and in a new session, all batches are resent in order.
+ *
+ * If another process has ended the session, this node registers again. By then it has applied all earlier entries and
+ * discarded its batches among them, so the remaining batches are safe to send in the new session.
  */
 export class SessionQueue {
   bytes = 0;
@@ -259,7 +262,8 @@ export class SessionQueue {
    * Drops the batches covered by an installed snapshot, whose session table has `record` for this node. If that is
    * still the current session, the batches up to its last sequence number took effect, but their results are lost.
    * Otherwise the session ended in entries that this node never saw, and any batch ever sent may have taken effect. In
-   * both cases the batches must not be proposed again.
+   * both cases the batches must not be proposed again. Remembering the sequence numbers of old sessions would grow the
+   * state with every restart, to cover a case that needs both a duplicate process and a snapshot.
    *
    * @returns the number of commands that get no result
    */
