@@ -1,0 +1,53 @@
+/** Converts keys and values to text and back without losing a byte. */
+
+/** One character per byte, so that keys can be compared and sliced even if they are not UTF-8. */
+export type Bytes = string;
+
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const encoder = new TextEncoder();
+
+export function encodeUtf8(text: string): Bytes {
+  return text.replace(/\P{ASCII}{1,1024}/gu, (run) => String.fromCharCode(...encoder.encode(run)));
+}
+
+/** Returns null unless the bytes are valid UTF-8. */
+export function decodeUtf8(bytes: Bytes): string | null {
+  try {
+    return decoder.decode(new Uint8Array(bytes.length).map((_, at) => bytes.charCodeAt(at)));
+  } catch {
+    return null;
+  }
+}
+
+export const hexOf = (byte: Bytes): string => byte.charCodeAt(0).toString(16).padStart(2, '0');
+const byteOf = (hex: string): Bytes => String.fromCharCode(Number.parseInt(hex, 16));
+
+export const percentEncode = (bytes: Bytes): string => bytes.replace(/[^\w.:/-]/g, (byte) => `%${hexOf(byte)}`);
+export const percentDecode = (text: string): Bytes => text.replace(/%([\da-f]{2})/gi, (_, hex) => byteOf(hex));
+
+/**
+ * Characters that are invisible or reorder the text around them. Tabs and line feeds are exempt, and so are joiners
+ * after a non-ASCII character, which emoji and several scripts need.
+ */
+const HIDDEN = /(?![\t\n]|(?<=\P{ASCII})\p{Join_Control})[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+
+export const hasHiddenCharacters = (text: string): boolean => text.search(HIDDEN) >= 0;
+
+const escapeAll = (bytes: Bytes): string => bytes.replace(/./gs, (byte) => `\\x${hexOf(byte)}`);
+
+/** Writes hidden characters and binary data as `\xNN`, and a backslash as `\\`. */
+export function escapeBytes(bytes: Bytes): string {
+  const doubled = bytes.replaceAll('\\', '\\\\');
+  const text = decodeUtf8(doubled);
+  return text?.replace(HIDDEN, (hidden) => escapeAll(encodeUtf8(hidden))) ?? doubled.replace(/[^\n -~]+/g, escapeAll);
+}
+
+/** A backslash that starts no escape stands for itself. */
+export function unescapeBytes(text: string): Bytes {
+  return encodeUtf8(text).replace(/\\\\|\\x([\da-fA-F]{2})/g, (_, hex?: string) => (hex ? byteOf(hex) : '\\'));
+}
+
+/** Formats a key or label on one line. It also escapes whitespace that would make two keys look the same. */
+export function keyText(key: Bytes): string {
+  return escapeBytes(key).replace(/^ | $|[^\S ]/g, (space) => escapeAll(encodeUtf8(space)));
+}

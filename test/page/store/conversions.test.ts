@@ -1,0 +1,63 @@
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+import { encodeUtf8, keyText, unescapeBytes } from '../../../src/page/store/bytes.ts';
+import { fromEditable, toEditable } from '../../../src/page/store/draft.ts';
+import { formatJson } from '../../../src/page/store/formatting.ts';
+import { linkTo, parseRoute, SEPARATORS } from '../../../src/page/store/route.ts';
+import { SEED } from '../../support/seed.ts';
+
+const PIECES = [...'\r\n\t\0 \\:/&#+=é😀\ufeff\u202e\u200d\u00a0', '\r\n', '\\x41', '%41'].map(encodeUtf8);
+const bytes = fc.string({ unit: fc.constantFrom(...PIECES, '\xff') });
+const RUNS = { seed: SEED, numRuns: 500 };
+
+it('keeps every byte of a value through a textarea', () => {
+  fc.assert(
+    fc.property(bytes, (value) => {
+      const editable = toEditable(value);
+      expect(editable.text).not.toMatch(/[\r\0\ufeff\u202e]/);
+      expect(fromEditable(editable)).toBe(value);
+    }),
+    RUNS,
+  );
+});
+
+it('does not escape ordinary text', () => {
+  const text = 'C:\\é\t👩\u200d🔬\n';
+  expect(toEditable(encodeUtf8(text))).toEqual({ text, notation: 'lf' });
+  expect(toEditable('a\r\nb')).toEqual({ text: 'a\nb', notation: 'crlf' });
+});
+
+it('shows every key as it can be typed', () => {
+  fc.assert(
+    fc.property(bytes, (key) => {
+      expect(keyText(key)).not.toMatch(/[\p{Cc}\u202e]| $/u);
+      expect(unescapeBytes(keyText(key))).toBe(key);
+    }),
+    RUNS,
+  );
+});
+
+it('links to every key and prefix', () => {
+  fc.assert(
+    fc.property(bytes, bytes, fc.constantFrom(...SEPARATORS), (key, prefix, separator) => {
+      const route = { view: 'keys', key, prefix, separator } as const;
+      expect(parseRoute(new URL(linkTo(route), 'http://localhost').hash)).toEqual(route);
+    }),
+    RUNS,
+  );
+});
+
+it('indents JSON like JSON.stringify', () => {
+  fc.assert(
+    fc.property(fc.array(fc.jsonValue({ maxDepth: 4 })), (value) => {
+      expect(formatJson(JSON.stringify(value))).toBe(JSON.stringify(value, null, 2));
+    }),
+    { seed: SEED },
+  );
+});
+
+it('keeps the large numbers and duplicate keys of JSON, and bounds its indentation', () => {
+  expect(formatJson('{"a":9007199254740993,"a":1.0}')).toBe('{\n  "a": 9007199254740993,\n  "a": 1.0\n}');
+  expect(formatJson('{"a":')).toBeNull();
+  expect(formatJson('['.repeat(2000) + ']'.repeat(2000))?.length).toBeLessThan(200_000);
+});
