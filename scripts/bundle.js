@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
 import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
-import { buildLessons, buildPage } from './page.js';
+import { buildDataPage, buildLessons, buildPage } from './page.js';
 
 /**
  * Bundles the modules in `build/` and their dependencies into a few files, because Node.js takes longer to resolve and
@@ -118,7 +118,11 @@ const launchers = await build({
   },
 });
 escapeNonAscii(`${OUT}/cli-main.cjs`);
-const pages = [await buildPage(`${OUT}/page.html`), await buildLessons(`${OUT}/learn.html`)];
+const pages = [
+  await buildPage(`${OUT}/page.html`),
+  await buildDataPage(`${OUT}/data.html`),
+  await buildLessons(`${OUT}/learn.html`),
+];
 
 const programs = [metafile, node.metafile, launchers.metafile].map(({ inputs }) => Object.keys(inputs));
 const packages = bundledPackages([...programs, ...pages].flat());

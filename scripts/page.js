@@ -25,6 +25,18 @@ export const buildPage = (file) =>
   });
 
 /**
+ * Builds the data page, which the HTTP port serves.
+ * @param {string} file where to write the page
+ */
+export const buildDataPage = (file) =>
+  joinPage(file, {
+    html: 'data.html',
+    entryPoints: [`${SOURCE}/data.ts`, `${SOURCE}/data.css`],
+    connect: "'self'",
+    licenses: ['preact', FONT],
+  });
+
+/**
  * Builds the Raft lessons, which need no server.
  * @param {string} file where to write the page
  */

@@ -76,7 +76,11 @@ describe('the software bill of materials', () => {
   const sbom: { components: { name: string; version: string }[] } = readJson('sbom.cdx.json');
   const locked: Record<string, { version: string; license: string }> = readJson('../package-lock.json').packages;
   /** esbuild names each source file in a comment, except in the pages, which are minified. */
-  const IN_PAGES = ['node_modules/uplot', 'node_modules/@fontsource-variable/atkinson-hyperlegible-next'];
+  const IN_PAGES = [
+    'node_modules/preact',
+    'node_modules/uplot',
+    'node_modules/@fontsource-variable/atkinson-hyperlegible-next',
+  ];
 
   it('lists exactly the libraries that the bundles and pages contain, with their locked versions', () => {
     const bundles = files.filter((file) => /\.c?js$/.test(file)).map((file) => readFileSync(join(DIST, file), 'utf8'));

@@ -122,7 +122,7 @@ function readSource(path: string): SourceFile {
 }
 
 const files = filesUnder(src)
-  .filter((path) => path.endsWith('.ts'))
+  .filter((path) => /\.tsx?$/.test(path))
   .map(readSource);
 
 /** Returns the module, or top-level directory, of a file. */

@@ -1,4 +1,4 @@
-/** DOM helpers shared by both pages. Text from the cluster is always inserted as text, never as markup. */
+/** DOM helpers shared by all pages. Text from the cluster is always inserted as text, never as markup. */
 
 type Attributes = Readonly<Record<string, string | number>>;
 

@@ -1,0 +1,47 @@
+import { bytesText, durationText } from '../../base/format.ts';
+import { type Bytes, keyText } from '../store/bytes.ts';
+import type { Listing } from '../store/reads.ts';
+import { breadcrumbsOf, folderOf, linkTo, type Route } from '../store/route.ts';
+
+const folderLink = (route: Route, prefix: Bytes) => linkTo({ ...route, view: 'keys', key: '', prefix });
+
+export function Breadcrumbs({ route }: { route: Route }) {
+  return (
+    <nav class="breadcrumbs" aria-label="Parent folders">
+      <a href={folderLink(route, '')}>All keys</a>
+      {breadcrumbsOf(route).map(({ name, prefix }) => (
+        <a key={prefix} href={folderLink(route, prefix)}>
+          {keyText(name)}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+export function KeyList({ route, listing: { folders, items } }: { route: Route; listing: Listing }) {
+  if (folders.length + items.length === 0)
+    return <p class="note">{route.prefix === '' ? 'There are no items.' : 'No key starts with this prefix.'}</p>;
+  const nameOf = (key: Bytes) => keyText(key.slice(folderOf(route.prefix, route.separator).length) || key);
+  return (
+    <ul class="rows">
+      {folders.map((prefix) => (
+        <li key={prefix}>
+          <a class="folder" href={folderLink(route, prefix)}>
+            <bdi>{nameOf(prefix)}</bdi> <small>folder</small>
+          </a>
+        </li>
+      ))}
+      {items.map(({ key, size, ttl }) => (
+        <li key={key}>
+          <a href={linkTo({ ...route, view: 'keys', key })} aria-current={key === route.key}>
+            <bdi>{nameOf(key)}</bdi>{' '}
+            <small>
+              {ttl !== null && `${durationText(ttl)} left · `}
+              {bytesText(size)}
+            </small>
+          </a>
+        </li>
+      ))}
+    </ul>
+  );
+}
