@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { hostAndPort, isLoopback, isThisMachine } from '../base/addresses.ts';
+import { hostAndPort, isLoopback, isThisMachine, isWildcard } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -171,6 +171,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     cluster: config.cluster,
     nodeId: node.id,
     listedNodes: config.nodes,
+    http: advertiseHttpPort(node, secrets),
     read,
     stalls: assembly.stalls,
   });
@@ -337,6 +338,14 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
 function httpOptionsOf({ httpOrigins = [] }: Config, node: NodeConfig, port: number) {
   const readDataPage = () => readFileSync(packageFile('dist/data.html'));
   return { host: listenHost(node, 'http'), port, ownHost: node.host, origins: httpOrigins, readDataPage };
+}
+
+/** Tells the live page where the data page is. */
+function advertiseHttpPort(node: NodeConfig, { tls }: Secrets) {
+  if (node.httpPort === undefined) return undefined;
+  const host = listenHost(node, 'http');
+  const hasOwnAddress = !isWildcard(host) && host !== listenHost(node, 'admin');
+  return { port: node.httpPort, tls: tls.clients !== null, ...(hasOwnAddress && { host }) };
 }
 
 /** All ports that use TLS share one certificate. */

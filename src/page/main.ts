@@ -1,5 +1,6 @@
 import type { ClusterView } from '../server/feed/types.ts';
 import { connectToFeed } from './view/connection.ts';
+import { showDataLink } from './view/data-link.ts';
 import { createElectionDiagram } from './view/election-diagram.ts';
 import { requireElement } from './view/elements.ts';
 import { showKeyMetrics } from './view/key-metrics.ts';
@@ -23,6 +24,7 @@ import { createTraceDiagram } from './view/trace-diagram.ts';
 const timeline = createTimeline();
 const renderers = [
   showSummary,
+  showDataLink,
   showKeyMetrics,
   createNodeTable(requireElement('table')),
   timeline.show,

@@ -46,6 +46,7 @@ export interface FeedOptions {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly listedNodes: readonly ListedNode[];
+  readonly http?: ClusterView['http'];
   readonly clock: Clock;
   readonly read: () => NodeMetricsReading;
   readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'longest'>;
@@ -216,7 +217,7 @@ export class ClusterFeed implements SampleHandler {
   }
 
   #buildView(): ClusterView {
-    const { cluster, nodeId, clock, listedNodes, read } = this.#options;
+    const { cluster, nodeId, clock, listedNodes, http, read } = this.#options;
     const reading = read();
     const view = buildClusterView({
       ...{ cluster, nodeId, listedNodes },
@@ -227,7 +228,7 @@ export class ClusterFeed implements SampleHandler {
       hadVote: (id) => this.#knownVoters.has(id),
       peerOf: (id) => this.#peerState(id),
     });
-    return { ...view, nodes: view.nodes.map((node) => this.#omitHistoryIfAlreadySent(node)) };
+    return { ...view, http, nodes: view.nodes.map((node) => this.#omitHistoryIfAlreadySent(node)) };
   }
 
   #omitHistoryIfAlreadySent(node: NodeView): NodeView {

@@ -284,6 +284,8 @@ export interface ClusterView {
   readonly atMs: number;
   /** The watched node, which built this view. The voters, learners, leader and term are as known to that node. */
   readonly seenBy: number;
+  /** The watched node's HTTP port, if any. `host` is set if the admin port's address may not reach it. */
+  readonly http?: { readonly port: number; readonly tls: boolean; readonly host?: string } | undefined;
   readonly voters: readonly number[];
   readonly learners: readonly number[];
   /** Members that will become voters, possibly again, once they have caught up. Not reported by version 0.1.0. */
