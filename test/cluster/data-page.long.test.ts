@@ -46,8 +46,7 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
   it('works by keyboard and with a login in the URL, and its edits can be traced and reverted', async () => {
     await site.set('keys:greeting', 'hello');
     const page = await site.open(`${site.origin.replace('//', `//ops:${passwordOf('ops')}@`)}/data`, null);
-    await page.getByLabel('Prefix').pressSequentially('keys:gr', { delay: 140 });
-    await see(page, 'greeting');
+    await page.getByLabel('Prefix').pressSequentially('keys:gr');
     await page.keyboard.press('Enter');
     await field(page).waitFor();
     for (const key of ['Tab', 'End', '!', 'Control+Enter']) await page.keyboard.press(key);

@@ -51,7 +51,7 @@ export function App() {
         <UnsavedEdits route={route} drafts={drafts} />
         <div class="panes">
           <section class="listing" aria-label={title}>
-            <Toolbar route={route} listing={listing} />
+            <Toolbar route={route} />
             {!isLocks && <Breadcrumbs route={route} />}
             <ReadProblem
               polled={polled}

@@ -1,13 +1,14 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { keyText, unescapeBytes } from '../store/bytes.ts';
-import type { Listing } from '../store/reads.ts';
+import { listingPath, readListing } from '../store/reads.ts';
 import { linkTo, parseRoute, type Route, SEPARATORS } from '../store/route.ts';
+import { send } from './send.ts';
 import { replaceRoute } from './use-route.ts';
 
 /** Avoids a listing for every keystroke. */
 const TYPING_PAUSE_MS = 150;
 
-export function Toolbar({ route, listing }: { route: Route; listing: Listing | undefined }) {
+export function Toolbar({ route }: { route: Route }) {
   const [typed, setTyped] = useState('');
   const timer = useRef(0);
   /** The prefix that typing has navigated to. Writing it back to the field would drop the keystrokes since. */
@@ -26,20 +27,20 @@ export function Toolbar({ route, listing }: { route: Route; listing: Listing | u
     }, TYPING_PAUSE_MS);
   }
 
-  /** Enter opens the first key that matches, or the typed key if it has not been listed. */
-  function openMatch(event: Event) {
+  /** Enter opens the first match. The listing on screen may still be that of an earlier keystroke. */
+  async function openMatch(event: Event) {
     event.preventDefault();
     const prefix = unescapeBytes(typed);
-    if (route.view === 'locks' || prefix.at(-1) === route.separator) return;
-    const item = listing?.items.find(({ key }) => key.startsWith(prefix));
-    const folder = item ? undefined : listing?.folders.find((name) => name.startsWith(prefix));
+    if (route.view === 'locks' || prefix === '' || prefix.at(-1) === route.separator) return;
     clearTimeout(timer.current);
-    location.hash = linkTo({
-      ...route,
-      view: 'keys',
-      prefix: folder ?? prefix,
-      key: folder ? '' : (item?.key ?? prefix),
-    });
+    const target: Route = { ...route, view: 'keys', prefix, key: '' };
+    replaceRoute(target);
+    const fragment = location.hash;
+    // The listing on screen reports any failure.
+    const found = await readListing(send, listingPath(target), new AbortController().signal).catch(() => null);
+    if (found === null || location.hash !== fragment) return;
+    const [item] = found.items;
+    location.hash = linkTo(item ? { ...target, key: item.key } : { ...target, prefix: found.folders[0] ?? prefix });
   }
 
   return (
