@@ -58,9 +58,8 @@ export function BreakLock({
         It is held by <bdi>{keyText(label) || 'a client with no label'}</bdi>, with token {token}.
       </p>
       <p>
-        The holder keeps working until it next renews the lock, so{' '}
-        <strong>two clients may do the same work at once.</strong> Only writes that check the token are rejected. If you
-        can, stop the holder first. This cannot be undone.
+        The holder keeps working until it notices, so <strong>two clients may do the same work at once.</strong> Only
+        writes that check the token are rejected. If you can, stop the holder first. This cannot be undone.
       </p>
     </Confirmation>
   );

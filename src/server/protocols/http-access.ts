@@ -57,7 +57,8 @@ export function createAccessGuard(
     // Browsers send no credentials with a CORS preflight.
     if (credentials === null || method === 'OPTIONS') return null;
     const header = fields.get('authorization');
-    const user = authenticateHeader(header, credentials);
+    // A browser prompts only after a 401, so serving the page to the anonymous user would leave no way to log in.
+    const user = header === undefined && head.path === DATA_PAGE_PATH ? null : authenticateHeader(header, credentials);
     if (header !== undefined || user === null) counters.auth_cmds++;
     if (user !== null) return user;
     counters.auth_errors++;

@@ -221,3 +221,8 @@ it('another site can link to the data page, but neither frame nor fetch it', asy
   });
   expect([(await load('iframe')).status, (await load('empty')).status]).toEqual([403, 403]);
 });
+
+it('the data page asks for a login although there is an anonymous user', async () => {
+  const { send } = await serve({ credentials: credentialsOf({ anonymous: { read: [''] }, shop: {} }) });
+  expect([(await send('GET /items')).status, (await send('GET /data')).status]).toEqual([200, 401]);
+});
