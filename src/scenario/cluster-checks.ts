@@ -255,8 +255,9 @@ export class ClusterChecks {
       return directoryId !== undefined && disk?.findByDirectoryId(directoryId)?.holds(index, term) === true;
     };
     if (inForce.some((configuration) => isQuorumOf(configuration, (id) => holds(configuration, id)))) return;
-    const holders = this.nodes.filter(({ disk }) => disk.holds(index, term)).map(({ id }) => id);
-    fail(`node ${node.id} commits ${index}@${term}, which is on the disks of ${holders.join(', ') || 'no node'} only`);
+    const holders = this.nodes.filter(({ disk }) => disk.holds(index, term)).map(({ id }) => `node ${id}`);
+    const where = holders.length === 0 ? 'on no disk' : `on disk only at ${holders.join(' and ')}`;
+    fail(`node ${node.id} commits ${index}@${term} without a majority: it is ${where}`);
   }
 
   private checkRead(node: CheckedNode, id: number, index: number): void {
