@@ -22,7 +22,7 @@ import {
   isFromSecondLeader,
   makeNode,
 } from './cluster-node.ts';
-import { describeDirectory, describeInput, describeMessage, describePayload } from './describe.ts';
+import { describeDirectory, describeInput, describeMessage, describePayload, NO_HINT_TERM } from './describe.ts';
 import { applyPayloads, type Register } from './register.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
@@ -70,6 +70,8 @@ export class CoreCluster {
    * check never falls due, so an isolated leader leads until it sees a higher term.
    */
   skipsPreVote = false;
+  /** Removes the hint from each rejected append, so that the unmodified leader decrements nextIndex as in Figure 2. */
+  stripsHints = false;
   private readonly options: ClusterOptions;
   private lastReadId = 0;
   private lastDirectoryId = 0;
@@ -436,9 +438,11 @@ export class CoreCluster {
     }
   }
 
-  private send(node: ClusterNode, message: Message): void {
-    if (this.skipsPreVote && message.kind === 'preVote') return;
-    this.verify(() => this.checks.checkSent(message, node.disk));
+  private send(node: ClusterNode, sent: Message): void {
+    if (this.skipsPreVote && sent.kind === 'preVote') return;
+    this.verify(() => this.checks.checkSent(sent, node.disk));
+    const isStripped = this.stripsHints && sent.kind === 'appendReply' && !sent.success;
+    const message = isStripped ? { ...sent, hintIndex: sent.index, hintTerm: NO_HINT_TERM } : sent;
     const { from, to } = message;
     const lost = this.isMessageDropped(from, to);
     this.options.trace?.(`  ${describeMessage(message)}${lost ? ' (lost)' : ''}`);

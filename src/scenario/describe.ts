@@ -1,6 +1,6 @@
 import { DIRECTORY_UNKNOWN, decodeConfiguration, isJoint } from '../raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, readClusterLevel } from '../raft/state/entry.ts';
-import type { Configuration, Entry, Input, MemberChange, Message, NodeId } from '../raft/state/types.ts';
+import type { AppendReply, Configuration, Entry, Input, MemberChange, Message, NodeId } from '../raft/state/types.ts';
 
 /** Formats messages, entries and inputs for transcripts and traces. `5@2` means the entry at index 5, from term 2. */
 export function describeMessage(message: Message): string {
@@ -21,7 +21,7 @@ function details(message: Message): string {
       return `, after ${describePosition(message.prevIndex, message.prevTerm)} [${describeEntries(message.entries)}] commit ${message.commitIndex}`;
     case 'appendReply':
       if (message.success) return `, accept ${message.index}${describeSender(message)}`;
-      return `, reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}${describeSender(message)}`;
+      return `, ${describeRejection(message)}${describeSender(message)}`;
     case 'heartbeat':
       return `, round ${message.round} commit ${message.commitIndex}`;
     case 'heartbeatReply':
@@ -41,12 +41,23 @@ function details(message: Message): string {
   }
 }
 
+/** A hint with this term rules out no entry, so it amounts to no hint. */
+export const NO_HINT_TERM = Number.POSITIVE_INFINITY;
+
+export function describeRejection({ index, hintIndex, hintTerm }: AppendReply): string {
+  return `reject ${index}${hintTerm === NO_HINT_TERM ? '' : `, hint ${hintIndex}@${hintTerm}`}`;
+}
+
 /** Modified code can refer to an entry that it does not have, whose term is then -1. */
 export const describePosition = (index: number, term: number): string => `${index}@${term < 0 ? '?' : term}`;
 
 /** Names a data directory by its node and a letter, such as 3B. Every founding member starts with the letter A. */
+export function nameDirectory(node: NodeId, directoryId: number): string {
+  return `${node}${'ABCDEFGHIJKLMNOPQRSTUVWXYZ'[directoryId] ?? `#${directoryId}`}`;
+}
+
 export function describeDirectory(node: NodeId, directoryId: number): string {
-  return `directory ${node}${'ABCDEFGHIJKLMNOPQRSTUVWXYZ'[directoryId] ?? `#${directoryId}`}`;
+  return `directory ${nameDirectory(node, directoryId)}`;
 }
 
 function describeSender(message: Extract<Message, { readonly cannotVote: boolean }>): string {

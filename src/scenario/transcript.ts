@@ -11,6 +11,7 @@ import {
   NO_NODE,
   type NodeId,
 } from '../raft/state/types.ts';
+import { ClientRequest } from './client.ts';
 import { CLOCK_MS_MAX, ClusterClock } from './cluster-clock.ts';
 import { type ClusterNode, createProposal } from './cluster-node.ts';
 import { configurationWith, detailWith } from './configurations.ts';
@@ -47,13 +48,17 @@ export interface CoreStep {
  *             [replaces=N]                   name the voter that the learner replaces when it is promoted
  *             [append-bytes=N]               limit the size of appends; with 1, each carries one entry
  *             [seed=N]                       randomize election timeouts, which are otherwise equal until `run`
+ *             [client]                       draw the client even before its first `request`
+ *   hints off       hints on                 back up one entry per rejection, as in Figure 2; use hints again
  *   prevote off     prevote on               skip PreVote and CheckQuorum, which the paper lacks; use them again
  *   run MS                                   let simulated time pass (`cluster-clock.ts`)
  *   start N terms 1 1 2 [term=T]             start a node with a log whose entries have these terms
+ *           [vote=N]                         give it a vote in its term
  *   campaign N                               expire the node's election timer; `*` for all but the leader
  *   elect N                                  campaign, then deliver votes and finish writes until the election ends
  *   tick N TIMES                             advance the node's clock; `*` for all running nodes
  *   propose N TEXT                           propose a write (`register.ts`)
+ *   request N TEXT [lose-response]           the same, from a client that waits for the response (`client.ts`)
  *   read N          transfer N [TO]          start a read; transfer leadership
  *   deliver [FROM->TO] [KIND] [NTH]          deliver in-flight messages, but not their responses; `*` for any node
  *   drop [FROM->TO] [KIND] [NTH]             drop in-flight messages
@@ -91,6 +96,9 @@ export class Transcript {
   duplicatedMessages: Message[] = [];
   /** Whether the `values` command has run, after which a display includes the state machines. */
   showsValues = false;
+  /** Whether a display includes the client. */
+  showsClient = false;
+  latestRequest: ClientRequest | null = null;
   readonly stalled = new Set<NodeId>();
   /** What each node knew to be committed when it last crashed, which may be more than its disk records. */
   readonly commitIndexesAtCrash = new Map<NodeId, number>();
@@ -116,6 +124,7 @@ export class Transcript {
     if (show === undefined) throw new Error(`unknown command: ${command}`);
     show(args);
     if (this.clock.nowMs > 0) this.clock.schedule();
+    this.updateRequest();
     this.checkExecutedOnce();
     return this.lines;
   }
@@ -127,6 +136,10 @@ export class Transcript {
     prevote: ([state]) => {
       if (state !== 'on' && state !== 'off') throw new Error('usage: prevote on, or prevote off');
       this.cluster.skipsPreVote = state === 'off';
+    },
+    hints: ([state]) => {
+      if (state !== 'on' && state !== 'off') throw new Error('usage: hints on, or hints off');
+      this.cluster.stripsHints = state === 'off';
     },
     run: ([durationMs]) => {
       const parsedMs = parseNumber(durationMs, CLOCK_MS_MAX);
@@ -149,6 +162,13 @@ export class Transcript {
     },
     propose: ([id, ...payloads]) => {
       if (!this.cluster.propose(parseNumber(id), ...payloads)) this.print('  rejects the proposal');
+    },
+    request: ([id, payload, fault]) => {
+      if (payload === undefined || (fault !== undefined && fault !== 'lose-response'))
+        throw new Error('usage: request 1 x, or request 1 x lose-response');
+      this.latestRequest = new ClientRequest(this.cluster, parseNumber(id), payload, fault !== undefined);
+      this.showsClient = true;
+      this.printRequest(this.latestRequest);
     },
     read: ([id]) => {
       const node = this.cluster.node(parseNumber(id));
@@ -200,6 +220,8 @@ export class Transcript {
       const node = this.cluster.node(this.requireNode('is running', id));
       this.commitIndexesAtCrash.set(node.id, node.core?.log.commitIndex ?? 0);
       this.cluster.crash(node.id);
+      // A response from before the crash would otherwise be drawn as part of what follows.
+      if (this.latestRequest?.status === 'answered') this.latestRequest = null;
     },
     restart: ([id]) => this.cluster.start(this.requireNode('is down', id)),
     wipe: ([id]) => this.cluster.wipe(this.requireNode('is down', id)),
@@ -281,6 +303,8 @@ export class Transcript {
     const matchIndexes = new WeakMap<Progress, number>();
     this.hasRandomTimeouts = seed !== 0;
     this.showsValues = false;
+    this.showsClient = args.includes('client');
+    this.latestRequest = null;
     this.checkedEntryCount = 0;
     this.stalled.clear();
     this.commitIndexesAtCrash.clear();
@@ -297,6 +321,7 @@ export class Transcript {
       },
       observe: (core, before, effects, input) => {
         this.report(core, before, effects);
+        this.updateRequest();
         if (effects.install !== null && effects.hardState !== null) installWrites.add(effects.hardState);
         const completesInstall =
           input.kind === 'persisted' && input.hardState !== null && installWrites.has(input.hardState);
@@ -309,6 +334,14 @@ export class Transcript {
       onViolation: (violation) => this.reportViolation(violation),
     });
     return [cluster, new ClusterClock(cluster, () => random(NO_NODE))];
+  }
+
+  private updateRequest(): void {
+    if (this.latestRequest?.update() === true) this.printRequest(this.latestRequest);
+  }
+
+  private printRequest(request: ClientRequest): void {
+    this.print(`${this.isVerbose ? '  ' : ''}client->${request.to} ${request.payload}, ${request.describeOutcome()}`);
   }
 
   private reportViolation(violation: string): void {
@@ -333,6 +366,7 @@ export class Transcript {
   private start([id, , ...rest]: readonly string[]): void {
     const terms = rest.filter((word) => !word.includes('=')).map((word) => parseNumber(word));
     const term = parseNumericOption(rest, 'term', terms.at(-1) ?? 0);
+    const vote = parseNumericOption(rest, 'vote', NO_NODE);
     const { disk } = this.cluster.node(parseNumber(id));
     this.isVerbose = false;
     this.cluster.crash(parseNumber(id));
@@ -340,7 +374,7 @@ export class Transcript {
     for (const [i, entryTerm] of terms.entries()) {
       disk.entries.push(sealEntry(createProposal(''), 'data', entryTerm, i + 1));
     }
-    disk.hardState = { term, vote: NO_NODE, commitIndex: 0 };
+    disk.hardState = { term, vote, commitIndex: 0 };
     this.cluster.start(parseNumber(id));
   }
 
