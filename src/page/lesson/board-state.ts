@@ -1,14 +1,22 @@
 import { isIneligible } from '../../raft/eligibility.ts';
-import { decodeConfiguration, isJoint, isMember, isVoter } from '../../raft/state/configuration.ts';
+import {
+  DIRECTORY_UNKNOWN,
+  decodeConfiguration,
+  findMemberDetail,
+  isJoint,
+  isMember,
+  isVoter,
+} from '../../raft/state/configuration.ts';
 import type { Core } from '../../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { type Configuration, type Entry, NO_NODE } from '../../raft/state/types.ts';
 import type { ClusterNode } from '../../scenario/cluster-node.ts';
 import type { CoreCluster } from '../../scenario/core-cluster.ts';
-import { describeDirectory, describePayload } from '../../scenario/describe.ts';
+import { describeDirectory, describePayload, nameDirectory } from '../../scenario/describe.ts';
 import { describeSession, type Register } from '../../scenario/register.ts';
 import type { DiskWrite } from '../../scenario/simulated-disk.ts';
 import { describeNodeState, type Transcript } from '../../scenario/transcript.ts';
+import { buildClientState, type ClientState } from './client-state.ts';
 import { formatEntryRange, type LabeledMessage, labelMessage } from './messages.ts';
 
 /** Converts the state of a simulated cluster into the data that the lesson board displays. */
@@ -19,6 +27,7 @@ export interface BoardState {
   readonly from: number;
   readonly to: number;
   readonly committed: readonly CommittedEntry[];
+  readonly client: ClientState | null;
   readonly nodes: readonly NodeRow[];
 }
 
@@ -44,6 +53,8 @@ export interface NodeRow {
   readonly progress: { readonly nextIndex: number; readonly matchIndex: number } | null;
   /** The node's voters, data directory and state machine, as far as they play a part in this run. */
   readonly facts: readonly string[];
+  /** Says that the node's configuration lists another data directory for it; null if it does not. */
+  readonly directoryMismatch: string | null;
   /** The nodes that a partition keeps this node's messages from reaching. */
   readonly unreachableIds: readonly number[];
   /** The contents of the snapshot on the node's disk, and the snapshot that it is fetching. */
@@ -92,7 +103,7 @@ export function buildBoardState(transcript: Transcript): BoardState {
     const conflicts = (box?: EntryBox) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
     return { term, isLost: rows.some(({ entryBoxes }) => conflicts(entryBoxes[i])) };
   });
-  return { from, to, committed, nodes: rows };
+  return { from, to, committed, client: buildClientState(transcript), nodes: rows };
 }
 
 function buildNodeRow(node: ClusterNode, transcript: Transcript, from: number, topics: Topics): NodeRow {
@@ -111,6 +122,7 @@ function buildNodeRow(node: ClusterNode, transcript: Transcript, from: number, t
     isStalled: stalled.has(id),
     progress: progress === undefined ? null : { nextIndex: progress.nextIndex, matchIndex: progress.matchIndex },
     facts: [...describeFacts(node, topics, register), ...describeLostCommitIndex(node, transcript)],
+    directoryMismatch: describeDirectoryMismatch(node),
     unreachableIds: [...cluster.nodes.keys()].filter((other) => cluster.partitions.has(`${id}->${other}`)),
     snapshots: describeSnapshots(node, cluster),
     pendingWrites: describePendingWrites([...disk.completed, ...disk.pending]),
@@ -152,7 +164,8 @@ function findTopics({ cluster, showsValues }: Transcript): Topics {
 function describeFacts({ id, core, disk }: ClusterNode, topics: Topics, { value, session }: Register): string[] {
   const facts = topics.directories ? [describeDirectory(id, disk.directoryId)] : [];
   if (core === null) return facts;
-  if (topics.voters) facts.push(describeVoters(core.configurations.current));
+  if (topics.directories) facts.push(describeListedDirectories(core.configurations.current));
+  else if (topics.voters) facts.push(describeVoters(core.configurations.current));
   if (topics.counter) facts.push(`counter ${value ?? 0}`);
   else if (topics.value) facts.push(`value ${value ?? 'none'}`);
   return session === null ? facts : [...facts, describeSession(session)];
@@ -164,8 +177,25 @@ function describeLostCommitIndex({ id, core, disk }: ClusterNode, { commitIndexe
   return isLost && disk.entries.length > 0 ? ['commitIndex falls back to its last saved value'] : [];
 }
 
-function describeVoters(configuration: Configuration): string {
-  const [voters, old] = [configuration.voters.join(' ') || 'unknown', configuration.votersOutgoing.join(' ')];
+function describeDirectoryMismatch({ id, core, disk }: ClusterNode): string | null {
+  const listed = core === null ? undefined : findMemberDetail(core.configurations.current, id)?.directoryId;
+  if (listed === undefined || listed === DIRECTORY_UNKNOWN || listed === disk.directoryId) return null;
+  return `${nameDirectory(id, listed)} is listed, not ${nameDirectory(id, disk.directoryId)}`;
+}
+
+/** Names each member by the data directory that the configuration lists for it, such as 3A. */
+function describeListedDirectories(configuration: Configuration): string {
+  const nameOf = (id: number): string => {
+    const directoryId = findMemberDetail(configuration, id)?.directoryId ?? DIRECTORY_UNKNOWN;
+    return directoryId === DIRECTORY_UNKNOWN ? String(id) : nameDirectory(id, directoryId);
+  };
+  const learners = configuration.learners.map((id) => `, learner ${nameOf(id)}`).join('');
+  return `configuration: ${describeVoters(configuration, nameOf)}${learners}`;
+}
+
+function describeVoters(configuration: Configuration, nameOf: (id: number) => string = String): string {
+  const voters = configuration.voters.map(nameOf).join(' ') || 'unknown';
+  const old = configuration.votersOutgoing.map(nameOf).join(' ');
   return isJoint(configuration) ? `voters: old ${old}, new ${voters}` : `voters ${voters}`;
 }
 

@@ -12,6 +12,7 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
   ],
   ['run 100', (ms) => `${ms} ms pass: timers run, messages arrive and disk writes complete.`],
   ['prevote off', (state) => `PreVote and CheckQuorum, which the paper does not have, are ${state}.`],
+  ['hints off', (state) => `Hints in rejected appends, which Figure 2 does not have, are ${state}.`],
   ['campaign 1', (node) => (node === '*' ? 'Every election timer fires.' : `Node ${node}'s election timer fires.`)],
   ['elect 1', (node) => `Node ${node}'s election timer fires, and the election runs to completion.`],
   [
@@ -20,6 +21,11 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
       `${ticks === '' || ticks === '1' ? 'One tick passes' : `${ticks} ticks pass`} on ${node === '*' ? 'every node' : `node ${node}`}.`,
   ],
   ['propose 1 x', (node, _, [, ...texts]) => `Node ${node} is asked to write ${texts.join(', ')}.`],
+  [
+    'request 1 x lose-response',
+    (node, text, [, , fault]) =>
+      `The client sends ${text} to node ${node}.${fault === undefined ? '' : ' The response will be lost.'}`,
+  ],
   ['read 2', (node) => `A client reads from node ${node}.`],
   ['transfer 1 2', (node, to) => `Node ${node} is asked to transfer leadership${to === '' ? '' : ` to node ${to}`}.`],
   ['deliver 1->2 append', (_, __, args) => `${describeMessages(args)} arrives.`],
@@ -51,7 +57,8 @@ const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber]
   ['link-up 2 1', (node, other) => `${describeSubject(node)} reconnects to node ${other}.`],
   [
     'snapshot 1 3',
-    (node, to) => `Node ${node} takes a snapshot${to === '' ? '' : ` and compacts its log up to ${to}`}.`,
+    (node, to) =>
+      `Node ${node} takes a snapshot unless it has a current one${to === '' ? '' : `, and compacts its log up to ${to}`}.`,
   ],
   ['fetch 3', (node) => `Node ${node} continues fetching its snapshot.`],
   ['stabilize', (_, __, nodes) => describeStabilize(nodes)],

@@ -1,5 +1,5 @@
 import type { Entry, Message } from '../../raft/state/types.ts';
-import { describeMessage, describePayload, describePosition } from '../../scenario/describe.ts';
+import { describeMessage, describePayload, describePosition, describeRejection } from '../../scenario/describe.ts';
 
 /** Labels messages for display, with the paper's names where it has them. */
 
@@ -66,7 +66,7 @@ function labelsOf(message: Message): readonly [label: string, shortLabel: string
     }
     case 'appendReply':
       if (message.success) return [`accept ${message.index}`, 'ok'];
-      return [`reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}`, 'no'];
+      return [describeRejection(message), 'no'];
     case 'commit':
       return [`leaderCommit is ${message.commitIndex}`, ''];
     case 'heartbeat':

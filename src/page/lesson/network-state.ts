@@ -4,6 +4,7 @@ import { CLOCK_NODES_MAX, type Flight } from '../../scenario/cluster-clock.ts';
 import { TICK_MS } from '../../scenario/core-cluster.ts';
 import { ELECTION_TIMEOUT_TICKS } from '../../scenario/small-cluster.ts';
 import type { Transcript } from '../../scenario/transcript.ts';
+import { buildClientState, type ClientState } from './client-state.ts';
 import { type LabeledMessage, labelMessage } from './messages.ts';
 
 /** Converts the state of a simulated cluster into the data that the network diagram displays. */
@@ -12,6 +13,7 @@ export interface NetworkState {
   readonly nowMs: number;
   /** Empty if the cluster is too large to draw. */
   readonly nodes: readonly NetworkNode[];
+  readonly client: ClientState | null;
   readonly links: readonly Link[];
   readonly messages: readonly TravelingMessage[];
 }
@@ -44,9 +46,10 @@ export interface TravelingMessage extends LabeledMessage {
 /** No election timeout is as long as this, which is a full circle in the diagram. */
 export const TIMER_MS_MAX = 2 * ELECTION_TIMEOUT_TICKS * TICK_MS;
 
-export function buildNetworkState({ cluster, clock }: Transcript): NetworkState {
+export function buildNetworkState(transcript: Transcript): NetworkState {
+  const { cluster, clock } = transcript;
   const { nowMs } = clock;
-  if (cluster.nodes.size > CLOCK_NODES_MAX) return { nowMs, nodes: [], links: [], messages: [] };
+  if (cluster.nodes.size > CLOCK_NODES_MAX) return { nowMs, nodes: [], client: null, links: [], messages: [] };
   const nodes = [...cluster.nodes.values()].map(({ id, core, disk }): NetworkNode => {
     const timerMs = core === null || core.role === 'leader' ? null : timeLeftMs(core, nowMs);
     const isLearner = core?.configurations.current.learners.includes(id) === true;
@@ -64,7 +67,7 @@ export function buildNetworkState({ cluster, clock }: Transcript): NetworkState 
     isResponse: message.kind.endsWith('Reply'),
     isLost: i >= cluster.wire.length,
   }));
-  return { nowMs, nodes, links, messages };
+  return { nowMs, nodes, client: buildClientState(transcript), links, messages };
 }
 
 function timeLeftMs({ timerStartedAt, electionTimeout, now }: Core, nowMs: number): number {

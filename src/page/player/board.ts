@@ -1,4 +1,5 @@
 import type { BoardState, EntryBox, NodeRow } from '../lesson/board-state.ts';
+import type { ClientState } from '../lesson/client-state.ts';
 import type { LabeledMessage } from '../lesson/messages.ts';
 import { createElement } from '../view/elements.ts';
 import { createButton, type RunCommands } from './button.ts';
@@ -22,8 +23,9 @@ export function renderBoard(
   container.style.setProperty('--columns', String(board.to - board.from + 1));
   redraw(
     container,
-    [board.from, board.committed, nodes, run === null],
+    [board.from, board.committed, board.client, nodes, run === null],
     () => [
+      ...(board.client === null ? [] : [renderClientRow(board.client)]),
       createElement(
         'small',
         { class: 'wide' },
@@ -53,6 +55,17 @@ function renderIndexRow({ from, committed }: BoardState): HTMLElement {
     return createElement('span', attributes, String(from + i));
   });
   return createElement('div', { class: 'indexes', 'aria-label': 'Log indexes', role: 'group' }, ...cells);
+}
+
+function renderClientRow({ request }: ClientState): HTMLElement {
+  const row = createElement('section', { class: 'client-row' }, createElement('h2', {}, 'Client'));
+  if (request === null) row.append(createElement('small', {}, 'idle'));
+  else
+    row.append(
+      createElement('span', { class: 'chip' }, `sent ${request.payload} to node ${request.to}`),
+      createElement('span', { class: 'chip outcome', 'data-status': request.status }, request.outcome),
+    );
+  return row;
 }
 
 function renderNodeRow(node: NodeRow, from: number, run: RunCommands | null): HTMLElement {
@@ -118,6 +131,7 @@ function renderPending(node: NodeRow, run: RunCommands | null): HTMLElement {
     { class: 'pending' },
     ...(unreachableIds.length === 0 ? [] : [chip('partition', `× cannot reach ${unreachableIds.join(', ')}`)]),
     ...facts.map((text) => chip('chip fact', text)),
+    ...(node.directoryMismatch === null ? [] : [chip('mismatch', `× ${node.directoryMismatch}`)]),
     ...snapshots.map((text) => chip('chip snapshot', text)),
     ...reads.map(({ status, label }) => chip('chip read', label, { 'data-status': status })),
     ...(isStalled || pendingWrites !== null ? [diskChip(node, run)] : []),

@@ -9,6 +9,7 @@ import {
 } from '../lesson/network-state.ts';
 import { createSvg, prefersReducedMotion, setText } from '../view/elements.ts';
 import type { RunCommands } from './button.ts';
+import { drawClient, type Point } from './network-client.ts';
 import { colorOf, redraw } from './redraw.ts';
 
 /**
@@ -19,7 +20,7 @@ import { colorOf, redraw } from './redraw.ts';
 /** Lengths are in the units of the view box. */
 const WIDTH = 340;
 const RING = { radiusX: 128, radiusY: 118 };
-/** A flatter ring leaves a phone's screen space for the text and the buttons. */
+/** A flatter ring leaves a phone's screen space for the text and the buttons, but has none for a client. */
 const FLAT_RING = { radiusX: 132, radiusY: 72 };
 const NODE_RADIUS = 23;
 const TIMER_RADIUS = 28;
@@ -29,11 +30,6 @@ const LANE_OFFSET = 7;
 const LABEL_CHAR_WIDTH = 6;
 /** How long a message takes to move into place while time stands still. */
 const SEND_ANIMATION_MS = 450;
-
-interface Point {
-  readonly x: number;
-  readonly y: number;
-}
 
 export interface NetworkControls {
   readonly selectedId: number;
@@ -48,16 +44,17 @@ export class NetworkDiagram {
   });
   readonly #links = createSvg('g');
   readonly #nodes = createSvg('g');
+  readonly #client = createSvg('g', { class: 'client' });
   readonly #messages = createSvg('g');
   readonly #messageElements = new Map<Message, SVGElement>();
   #points = new Map<number, Point>();
-  #state: NetworkState = { nowMs: 0, nodes: [], links: [], messages: [] };
+  #state: NetworkState = { nowMs: 0, nodes: [], client: null, links: [], messages: [] };
   /** Whether time passes, so that a follower's caption counts down. */
   #isTimed = false;
   #controls: NetworkControls | null = null;
 
   constructor(container: HTMLElement) {
-    this.#svg.append(this.#links, this.#nodes, this.#messages);
+    this.#svg.append(this.#links, this.#nodes, this.#client, this.#messages);
     container.append(this.#svg);
   }
 
@@ -71,6 +68,10 @@ export class NetworkDiagram {
     const looks = state.nodes.map(({ timerMs, ...look }) => look);
     redraw(this.#links, [layout, state.links], () => state.links.map((link) => this.#drawLink(link)));
     redraw(this.#nodes, [layout, looks, controls?.selectedId], () => state.nodes.map((node) => this.#drawNode(node)));
+    const { client } = state;
+    redraw(this.#client, [layout, client], () =>
+      client === null ? [] : drawClient(client, (id) => this.#pointOf(id)),
+    );
     for (const [key, element] of this.#messageElements) {
       if (state.messages.some((message) => message.key === key)) continue;
       element.remove();
@@ -100,8 +101,8 @@ export class NetworkDiagram {
   }
 
   #layOut(): void {
-    const { nodes } = this.#state;
-    const { radiusX, radiusY } = matchMedia('(max-width: 40rem)').matches ? FLAT_RING : RING;
+    const { nodes, client } = this.#state;
+    const { radiusX, radiusY } = client === null && matchMedia('(max-width: 40rem)').matches ? FLAT_RING : RING;
     this.#points = new Map(
       nodes.map(({ id }, i) => {
         const angle = (2 * Math.PI * i) / nodes.length;
