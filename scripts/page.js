@@ -107,16 +107,18 @@ const licenseOf = (name) => {
 export function playerOptions() {
   const lessons = JSON.parse(readFileSync(`${SOURCE}/lesson/lessons.json`, 'utf8'));
   const rules = JSON.parse(readFileSync(`${SOURCE}/lesson/rules.json`, 'utf8'));
+  const retired = JSON.parse(readFileSync(`${SOURCE}/lesson/retired.json`, 'utf8'));
+  const lines = [...lessons, ...retired.lines];
   const transcripts = lessons.map(({ transcript }) => {
     const text = readFileSync(`test/raft/transcripts/${transcript}.txt`, 'utf8');
     // Strip the recorded output, because the page runs the commands itself.
     return text.replaceAll(/\n----\n[\s\S]*?(?=\n\n|$)/g, '').replaceAll(/(?<=^#.*)\n#/gm, '');
   });
   return {
-    define: { TRANSCRIPTS: JSON.stringify(transcripts), FUNCTIONS: JSON.stringify(quoteFunctions(lessons, rules)) },
+    define: { TRANSCRIPTS: JSON.stringify(transcripts), FUNCTIONS: JSON.stringify(quoteFunctions(lines, rules)) },
     alias: { 'node:zlib': resolve(`${SOURCE}/polyfills/zlib.ts`) },
     inject: [`${SOURCE}/polyfills/buffer.ts`],
-    plugins: [linesToDelete(lessons)],
+    plugins: [linesToDelete(lines)],
   };
 }
 
@@ -143,9 +145,11 @@ function linesToDelete(lessons) {
   };
 }
 
-/** `line` is an operand of `&&`, a property of an object literal, or a statement. */
+/** `line` is an operand of `&&`, a property of an object literal, a declaration, or another statement. */
 function makeOptional(line, replacement, isGone) {
   if (line.endsWith('&&')) return `(${isGone} || ${line.slice(0, -2)}) &&`;
   if (line.endsWith(',')) return `...(${isGone} ? { ${replacement} } : { ${line} }),`;
+  if (line.startsWith('const '))
+    return line.replace(' = ', ` = ${isGone} ? ${replacement.replace(/^.*? = |;$/g, '')} : `);
   return `if (${isGone}) { ${replacement} } else ${line}`;
 }

@@ -101,20 +101,20 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await open('#1');
     for (const address of [
       '#election.4',
-      '#commit.4',
-      '#figure-8.5.figure-8',
-      '#no-op.0.no-op',
+      '#commit-v2.4',
+      '#figure-8-v2.5.figure-8-v2',
+      '#no-op-v2.0.no-op-v2',
       '#reads.3',
       '#reads.4.reads',
       '#retries.5',
       '#membership.2',
       '#wiped-disk.1',
-      '#live.0.log-repair;run%20100;crash%202;stall%201;propose%203%20a;run%209',
+      '#live.0.log-repair-v2;run%20100;crash%202;stall%201;propose%203%20a;run%209',
     ]) {
       await navigate(address);
       await page.locator('#lessons [aria-current]').hover();
       if (!address.startsWith('#live')) await page.locator('#next').press('Enter');
-      if (address === '#commit.4') await page.getByRole('button', { name: 'Show the code' }).press('Enter');
+      if (address === '#commit-v2.4') await page.getByRole('button', { name: 'Show the code' }).press('Enter');
       await page.evaluate('for (const part of document.querySelectorAll("details")) part.open = true');
       for (const colorScheme of SCHEMES) {
         await page.emulateMedia({ colorScheme });

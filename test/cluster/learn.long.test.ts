@@ -49,19 +49,14 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
   it('can be played with the keyboard alone', async () => {
-    await open('#commit');
+    await open('#commit-v2');
     const next = page.getByRole('button', { name: 'What happens next?' });
     await next.press('Enter');
-    await page.getByText('Nodes 1 and 3 wrote the term and vote to disk.').waitFor();
-    expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual([
-      '1 ▸ RequestVote term 1, last 0@0',
-      '3 ▸ RequestVote term 1, last 0@0',
-    ]);
+    await page.getByText('Node 2 appended entry 2 (x) for a client.').waitFor();
+    expect(await page.locator('#board .message').allTextContents()).toEqual(Array(2).fill('2 ▸ append 2@1 after 1@1'));
     await page.keyboard.press('ArrowLeft');
     await next.waitFor();
-    expect(await page.locator('#board .chip').allTextContents()).toEqual(
-      Array(2).fill('not on disk yet: term 1, vote'),
-    );
+    expect(await page.locator('#board .chip').allTextContents()).toEqual(Array(3).fill('value none'));
     expect(tab.faults).toEqual([]);
   });
 
@@ -75,14 +70,23 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await page.locator('#board .read').textContent()).toBe('read #1: waiting');
   });
 
+  it('draw the client and its lost response', async () => {
+    await open('#retries.1');
+    expect(await page.locator('.client text').allTextContents()).toEqual(['+1', 'lost', 'client']);
+    expect(await page.locator('.client-row .chip').allTextContents()).toEqual([
+      'sent +1 to node 1',
+      'response: 1 (lost)',
+    ]);
+  });
+
   it('draw a partition between two nodes', async () => {
-    await open('#commit');
+    await open('#commit-v2.5');
     expect(await page.locator('.link[data-cut="true"]').getAttribute('data-link')).toBe('1-3');
     expect(await page.locator('#board .partition').allTextContents()).toEqual(['× cannot reach 3', '× cannot reach 1']);
   });
 
   it('give each term of Figure 7 its own color', async () => {
-    await open('#log-repair.2');
+    await open('#log-repair-v2.2');
     const colors = await page.evaluate<Record<string, string>>(`Object.fromEntries(
       [...document.querySelectorAll('.log .entry')].map((box) => [box.firstChild.data, getComputedStyle(box).borderColor]))`);
     expect(Object.keys(colors)).toEqual(expect.arrayContaining(['2', '8']));
@@ -90,10 +94,10 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('keep their position when the reader skips to the controls', async () => {
-    await open('#log-repair');
+    await open('#log-repair-v2');
     await page.getByRole('link', { name: 'Skip to the controls' }).press('Enter');
     await page.locator('#next:focus').waitFor();
-    await expect.poll(() => page.evaluate('location.hash')).toBe('#log-repair');
+    await expect.poll(() => page.evaluate('location.hash')).toBe('#log-repair-v2');
     expect(await page.locator('#place').textContent()).toContain('Lesson 3: Log repair');
   });
 
@@ -156,7 +160,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('show a rule beside the whole function that implements it', async () => {
-    await open('#figure-8.4');
+    await open('#figure-8-v2.4');
     await page.locator('#next').click();
     expect(await page.locator('#rule small').textContent()).toMatch(/^Figure 2, Leaders/);
     await page.getByRole('button', { name: 'Show the code' }).press('Enter');
@@ -172,8 +176,8 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it.each([
-    ['#no-op.0.no-op', 'progress', 'Raft is still safe'],
-    ['#figure-8.5.figure-8', 'safety', 'A safety property of Raft is violated'],
+    ['#no-op-v2.0.no-op-v2', 'progress', 'Raft is still safe'],
+    ['#figure-8-v2.5.figure-8-v2', 'safety', 'A safety property of Raft is violated'],
   ])('tell a loss of progress from a loss of safety: %s', async (address, kind, heading) => {
     await open(address);
     await page.locator('#next').click();
@@ -200,7 +204,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('keep the focus and the button positions while a line is deleted and restored', async () => {
-    await open('#commit.6');
+    await open('#commit-v2.6');
     const focused = () => page.evaluate('document.activeElement.id');
     const main = page.locator('#next');
     const before = await main.boundingBox();
@@ -224,14 +228,14 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
       await open(`#live;${PARTITIONED_RUN.map(encodeURIComponent).join(';')}`, { width: 1280, height: 740 });
       await page.screenshot({ path: packageFile(`docs/images/lesson-${colorScheme}.png`) });
       await page.emulateMedia({ reducedMotion: 'reduce' });
-      await open('#figure-8.5.figure-8', { width: 1280, height: 740 });
+      await open('#figure-8-v2.5.figure-8-v2', { width: 1280, height: 740 });
       await page.locator('#next').press('Enter');
       await page.screenshot({ path: packageFile(`docs/images/lesson-violation-${colorScheme}.png`) });
     });
   });
 
   it('need no horizontal scrolling, from a phone to a large screen', async () => {
-    await open('#log-repair');
+    await open('#log-repair-v2');
     for (const width of WIDTHS) {
       await page.setViewportSize({ width, height: 800 });
       await page.getByRole('button', { name: /What happens next|Continue/ }).click();

@@ -12,7 +12,7 @@ import {
 } from '../../raft/state/types.ts';
 import type { CoreCluster } from '../../scenario/core-cluster.ts';
 import { describeConfiguration, describePayload, describePosition } from '../../scenario/describe.ts';
-import type { CoreStep } from '../../scenario/transcript.ts';
+import type { CoreStep, Transcript } from '../../scenario/transcript.ts';
 import { findTruncationIndex } from '../../scenario/truncation.ts';
 import type { RuleId } from './rules.ts';
 
@@ -30,11 +30,11 @@ export interface ClusterEvent {
 
 type Finding = readonly [text: string, rule: RuleId | null, frequency?: 'routine'];
 
-export function eventsOfStep(step: CoreStep, cluster: CoreCluster): ClusterEvent[] {
+export function eventsOfStep(step: CoreStep, { cluster, clock }: Transcript): ClusterEvent[] {
   const findings = [
     ...findRoleChange(step, cluster.skipsPreVote),
     ...findResponseToInput(step),
-    ...findTimerReset(step, cluster.skipsPreVote),
+    ...(clock.nowMs > 0 ? findTimerReset(step, cluster.skipsPreVote) : []),
     ...findCommit(step, cluster),
     ...findClientResponses(step, cluster),
     ...findOtherEffects(step),
@@ -197,9 +197,10 @@ function findOtherEffects({ core, before, effects }: CoreStep): Finding[] {
     ]);
   }
   if (wantSnapshot !== null) findings.push(["received the leader's offer of a snapshot", 'install-snapshot']);
-  if (install !== null)
-    findings.push([`stored and installed the snapshot up to entry ${install.index}`, 'install-snapshot']);
-  else if (core.log.snapshotIndex > before.snapshotIndex)
+  if (install !== null) {
+    const fateOfLog = install.resetLog ? 'discarded the whole log' : 'kept the later entries';
+    findings.push([`installed the snapshot up to entry ${install.index}, and ${fateOfLog}`, 'install-snapshot']);
+  } else if (core.log.snapshotIndex > before.snapshotIndex)
     findings.push([`discarded the log up to entry ${core.log.snapshotIndex}`, 'snapshot']);
   for (const { id, index } of reads) findings.push([`could serve read #${id} as of entry ${index}`, 'read']);
   for (const id of readsRejected) findings.push([`rejected read #${id}`, 'read']);

@@ -37,7 +37,7 @@ export class Simulation {
     this.#deletedLesson = deletedLesson;
     deletedLine.lesson = deletedLesson;
     this.#transcript = new Transcript((step) => {
-      this.events.push(...this.#stamp(eventsOfStep(step, this.transcript.cluster)));
+      this.events.push(...this.#stamp(eventsOfStep(step, this.transcript)));
     });
     for (const command of commands) this.#run(command, command, []);
   }

@@ -16,8 +16,13 @@ describe("the lessons' experiments", () => {
 
   it.each(lessons)('start at the first step that differs, and end at the result: $id', ({ id, number, then }) => {
     const { trail, result } = experimentOf(player, id);
+    // The setup is not a step, and the election in that of lesson 2 already runs the deleted line.
+    const setupLength = player.lessonStart(number).commandsPlayed;
     const differs = (position: LessonPosition) =>
-      player.play(player.commandsOf(position), number).some(({ lines }) => lines.some(({ is }) => is !== 'same'));
+      player
+        .play(player.commandsOf(position), number)
+        .slice(setupLength)
+        .some(({ lines }) => lines.some(({ is }) => is !== 'same'));
     expect(trail.slice(0, 2).map(differs)).toEqual([false, true]);
     const narrations = trail.filter(({ isAtQuestion }) => !isAtQuestion).map(player.buildNarration);
     expect(narrations.filter(({ question }) => !question.endsWith('?'))).toEqual([]);
@@ -50,9 +55,9 @@ describe("the lessons' experiments", () => {
   });
 
   it('do not call two leaders of one term a violation of Leader Completeness', () => {
-    const { violations } = simulate(at('#commit.7.commit'));
+    const { violations } = simulate(at('#commit-v2.7.commit-v2'));
     expect(violations.filter(({ kind }) => kind === 'safety').map(({ what }) => what)).toEqual([
-      'election safety: 1 and 3 lead in term 1',
+      'election safety: 1 and 3 lead in term 2',
     ]);
   });
 

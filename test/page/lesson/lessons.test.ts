@@ -14,6 +14,16 @@ import { experimentOf, loadPlayer, type Player, transcriptText } from './player.
 /** The page holds the Raft core twice: minified to run, and as commented source to read. */
 const PAGE_BYTES_MAX = 320_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
+/** Released links to steps whose cluster has been revised, with the links that they now stand for. */
+const REVISED_STEPS = {
+  '#1': '#commit-v2',
+  '#4': '#no-op-v2',
+  '#4.4.4': '#no-op-v2.4.no-op-v2',
+  '#5.6.5': '#stalled-disk-v2.6.stalled-disk-v2',
+  '#9': '#snapshots-v2',
+  '#figure-8.5': '#figure-8-v2.5',
+  '#snapshots': '#snapshots-v2',
+};
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'raftkv-lessons-'));
@@ -77,10 +87,17 @@ describe('the lessons', () => {
 
   // The file was recorded with 1.0.0-rc.2's lessons, and must not be regenerated.
   it.each(Object.entries(numberedLinks))('show the same cluster as ever for the numbered link %s', (hash, expected) => {
-    const { position, problem } = player.parseUrlHash(hash);
-    for (const { transcript } of [position, at(player.toUrlHash(position))].map(simulate))
-      expect([...transcript.run('state'), `${transcript.cluster.wire.length} in flight`]).toEqual(expected);
-    expect(problem).toBeNull();
+    const savedRun = `${hash};state`;
+    for (const link of Object.hasOwn(REVISED_STEPS, hash) ? [savedRun] : [hash, savedRun]) {
+      const { position, problem } = player.parseUrlHash(link);
+      for (const { transcript } of [position, at(player.toUrlHash(position))].map(simulate))
+        expect([...transcript.run('state'), `${transcript.cluster.wire.length} in flight`]).toEqual(expected);
+      expect(problem ?? '').toMatch(/^$|^This link replays an earlier version/);
+    }
+  });
+
+  it.each(Object.entries(REVISED_STEPS))('open the revised step for the released link %s', (hash, current) => {
+    expect(player.parseUrlHash(hash)).toEqual({ position: at(current), problem: null });
   });
 
   it.each(lessons)('name one rule for each scene of lesson $number', ({ number, rules }) => {
@@ -133,7 +150,7 @@ describe('the lessons', () => {
     ['reads', ['linearizability']],
     ['retries', ['linearizability']],
     ['membership', ['safety']],
-    ['snapshots', ['progress']],
+    ['snapshots', ['safety']],
     ['wiped-disk', ['safety']],
   ])('end at the consequence of deleting the line of %s, which violates %j', (id, kinds) => {
     const kindsAt = (position: LessonPosition) => [
@@ -169,13 +186,16 @@ describe('the lessons', () => {
   });
 
   it('show nextIndex and matchIndex as the leader repairs a log, with every index and the duplicate', () => {
-    expect([1, 4, 6].map((scene) => nodesAt(at(`#log-repair.${scene}`))[1]?.progress)).toEqual([
+    expect([1, 3, 4, 6].map((scene) => nodesAt(at(`#log-repair-v2.${scene}`))[1]?.progress)).toEqual([
       { nextIndex: 11, matchIndex: 0 },
+      { nextIndex: 10, matchIndex: 0 },
       { nextIndex: 4, matchIndex: 0 },
       { nextIndex: 12, matchIndex: 11 },
     ]);
-    expect(nodesAt(at('#log-repair.7'))[1]?.duplicates.map(({ label }) => label)).toEqual(['append 12@8 after 11@8']);
-    expect(player.buildBoardState(simulate(at('#log-repair.8')).transcript).from).toBe(1);
+    expect(nodesAt(at('#log-repair-v2.7'))[1]?.duplicates.map(({ label }) => label)).toEqual([
+      'append 12@8 after 11@8',
+    ]);
+    expect(player.buildBoardState(simulate(at('#log-repair-v2.8')).transcript).from).toBe(1);
   });
 
   it("show each node's voters and both majorities during a membership change", () => {
@@ -199,7 +219,7 @@ describe('the lessons', () => {
   });
 
   it('tally the entry of Figure 8 that a majority has, and say why that is not enough', () => {
-    expect(player.buildTallies(simulate(at('#figure-8.5')).transcript.cluster)).toMatchObject([
+    expect(player.buildTallies(simulate(at('#figure-8-v2.5')).transcript.cluster)).toMatchObject([
       { title: 'Leader 1 counts these copies of entry 2 on disk', isFromOldTerm: true, groups: [{ isMajority: true }] },
       {
         title: 'Leader 1 counts these copies of entry 3 on disk',
@@ -217,7 +237,7 @@ describe('the lessons', () => {
   });
 
   it('show a write being applied, and the response to its client', () => {
-    const position = at('#commit.7');
+    const position = at('#commit-v2.4');
     expect(nodesAt(position).map(({ facts }) => facts)).toEqual([['value x'], ['value x'], ['value x']]);
     expect(simulate(position).events.map(({ text }) => text)).toContain(
       'applied entry 2 (x) and responded to the client',
@@ -225,17 +245,17 @@ describe('the lessons', () => {
   });
 
   it('give the terms at both ends of a range of entries', () => {
-    expect(nodesAt(at('#log-repair.5'))[1]?.pendingWrites).toBe('4@4 … 11@8');
+    expect(nodesAt(at('#log-repair-v2.5'))[1]?.pendingWrites).toBe('4@4 … 11@8');
   });
 
   it("explain why a crashed node's committed entries turn hollow", () => {
     expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex falls back to its last saved value']);
     // This node crashed before it knew of any commit.
-    expect(nodesAt(at('#no-op.1'))[4]?.facts).toEqual([]);
+    expect(nodesAt(at('#no-op-v2.1'))[4]?.facts).toEqual([]);
   });
 
   it('do not report the disk write that follows a snapshot as a vote', () => {
-    expect(simulate(at('#snapshots.6')).events.at(-1)?.text).toBe('recorded the installed snapshot on disk');
+    expect(simulate(at('#snapshots-v2.3')).events.at(-1)?.text).toBe('recorded the installed snapshot on disk');
   });
 
   it('count only the responses that confirm a pending read', () => {
@@ -245,15 +265,15 @@ describe('the lessons', () => {
   });
 
   it('show the term of an isolated node rising without PreVote, and not with it', () => {
-    expect([1, 4].map((scene) => nodesAt(at(`#prevote.${scene}`))[2]?.term)).toEqual([4, 1]);
+    expect([1, 4].map((scene) => nodesAt(at(`#prevote-v2.${scene}`))[2]?.term)).toEqual([4, 1]);
   });
 
   it('show two leaders in one term when the line of lesson 2 is deleted', () => {
     const position = experimentOf(player, 'commit').result;
     const leadersAt = (where: LessonPosition) =>
       nodesAt(where).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
-    expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
-    expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);
+    expect(leadersAt(position)).toEqual(['1 leader of term 2', '3 leader of term 2']);
+    expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 2']);
   });
 
   it('show two leaders and a lost committed write when the line of lesson 10 is deleted', () => {
@@ -271,6 +291,7 @@ describe('the lessons', () => {
 
   it.each([
     ['log-repair', 'y'],
+    ['snapshots', 'e'],
     ['wiped-disk', 'x'],
   ])('show a leader without a committed write when the line of %s is deleted', (id, write) => {
     const position = experimentOf(player, id).result;
@@ -296,13 +317,47 @@ describe('the lessons', () => {
     expect(texts.flatMap((text) => text.match(/.*director(y|ies).*/g) ?? [])).toEqual([]);
   });
 
-  it('show a second snapshot transfer when the line of lesson 11 is deleted', () => {
-    const snapshotsAt = (hash: string) => nodesAt(at(hash)).map(({ snapshots }) => snapshots);
-    const first = 'snapshot to 4@1: value c, voters 1 2 3';
-    expect(snapshotsAt('#snapshots.4')).toEqual([[first], [], ['fetching snapshot 4@1']]);
-    expect(snapshotsAt('#snapshots.9')[2]).toEqual([first]);
-    expect(snapshotsAt('#snapshots.7.snapshots')[2]).toEqual([first]);
-    expect(snapshotsAt('#snapshots.9.snapshots')[2]).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
+  it('discard the log for a snapshot, unless it has the last entry of that snapshot', () => {
+    const payloadsAt = (hash: string, id: number) =>
+      nodesAt(at(hash))[id - 1]?.entryBoxes.map(({ payload }) => payload);
+    expect(payloadsAt('#snapshots-v2.3', 3)).toEqual(['', '', '', '']);
+    expect(nodesAt(at('#snapshots-v2.7'))[1]?.snapshots).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
+    expect(payloadsAt('#snapshots-v2.7', 2)).toContain('e');
+  });
+
+  it('delete the line that a released link names, although its lesson now changes another', () => {
+    expect(nodesAt(at('#snapshots.9'))[2]?.snapshots).toEqual(['snapshot to 4@1: value c, voters 1 2 3']);
+    expect(nodesAt(at('#snapshots.9.snapshots'))[2]?.snapshots).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
+  });
+
+  it('hold no pre-vote before the lesson on PreVote', () => {
+    const texts = lessons.slice(0, 6).map(({ transcript }) => transcriptText(transcript));
+    expect(texts.join().match(/preCandidate|preVote|pre-vote/g)).toBeNull();
+  });
+
+  it('draw the partition before each question about the isolated node', () => {
+    for (const scene of [0, 3]) expect(nodesAt(at(`#prevote-v2.${scene}`))[2]?.unreachableIds).toEqual([1, 2]);
+  });
+
+  it('show which directory the configuration lists', () => {
+    expect([2, 5, 6].map((scene) => nodesAt(at(`#wiped-disk.${scene}`))[2])).toMatchObject([
+      { facts: ['directory 3B', 'configuration: voters 1A 2A 3A'], directoryMismatch: '3A is listed, not 3B' },
+      { facts: ['directory 3B', 'configuration: voters 1A 2A, learner 3B'], directoryMismatch: null },
+      { facts: ['directory 3B', 'configuration: voters 1A 2A 3B'], directoryMismatch: null },
+    ]);
+  });
+
+  it.each([
+    ['#retries.1', 'response: 1 (lost)'],
+    ['#retries.5', 'waiting'],
+    ['#retries.6', 'response: 3'],
+    ['#retries.6.retries', 'response: 4'],
+    ['#retries;request 2 x', 'refused'],
+    ['#retries;crash 1;request 1 x', 'no response'],
+    ['#retries;request 1 x;crash 1;restart 1;stabilize', 'no response'],
+    ['#retries;request 1 x;drop;link-lost * 1;elect 2;stabilize', 'no response'],
+  ])("draw the outcome of the client's request at %s", (hash, outcome) => {
+    expect(player.buildBoardState(simulate(at(hash)).transcript).client?.request?.outcome).toBe(outcome);
   });
 
   it('show a stale read when the line of lesson 8 is deleted', () => {
@@ -339,15 +394,15 @@ describe('the lessons', () => {
 
   it("store the user's commands in the URL hash", () => {
     const userCommands = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];
-    for (const lesson of ['#live', '#figure-8.5']) {
+    for (const lesson of ['#live', '#figure-8-v2.5']) {
       const position = { ...at(lesson), userCommands, deletedLesson: 2 };
       expect(at(player.toUrlHash(position))).toEqual(position);
     }
-    expect(at('#1;%').userCommands).toEqual(['%']);
+    expect(at('#reads;%').userCommands).toEqual(['%']);
   });
 
   it('allow free play in the middle of a scene, and undo it one command at a time', () => {
-    const atQuestion = at('#figure-8.5');
+    const atQuestion = at('#figure-8-v2.5');
     const freePlay = player.enterFreePlay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 });
     expect(freePlay.userCommands).toEqual(player.lessons[3]?.scenes[5]?.commands.slice(0, 2));
     expect(player.commandsOf(freePlay)).toEqual(
@@ -371,6 +426,8 @@ describe('the lessons', () => {
     ['partition 1->7', 'there is no node 7'],
     ['constructor', 'unknown command: constructor'],
     ['prevote', 'usage: prevote on, or prevote off'],
+    ['hints', 'usage: hints on, or hints off'],
+    ['request 1 x y', 'usage: request 1 x, or request 1 x lose-response'],
     ['run 0', '0 is not a number from 1 to 60000'],
     ['restart 1', 'node 1 is running'],
     ['wipe 1', 'node 1 is running'],
