@@ -21,6 +21,7 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     expect(await site.get('config:color')).toMatchObject({ value: 'green', ...kept });
     await press(page, 'Undo');
     await see(page, 'Undid');
+    expect(await page.locator(':focus').textContent()).toContain('Undid');
     expect(await field(page).inputValue()).toBe('blue');
     expect(await site.get('config:color')).toMatchObject({ value: 'blue', ...kept });
   });

@@ -219,6 +219,13 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     expect(await editsOf(moment)).toHaveLength(1);
   });
 
+  it('warns while an edit breaks JSON', async () => {
+    await site.set('valid', '{"a":1}');
+    const page = await site.open('#key=valid');
+    await field(page).fill('{"a":');
+    await see(page, 'no longer a valid JSON');
+  });
+
   it('labels its data without a majority, and reports an abandoned save as unknown', async () => {
     await site.set('outage', 'old');
     const page = await site.open('#key=outage');
@@ -226,7 +233,8 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     for (const id of [2, 3]) site.cluster.pause(id);
     await press(page, 'Save');
     await see(page, 'may be out of date');
-    await see(page, /majority|quorum/);
+    await see(page, /^A majority of the nodes did not respond/);
+    expect(await page.locator('main').textContent()).not.toMatch(/nothing was changed|requestId/i);
     await site.cluster.kill(1, 'SIGKILL');
     await press(page, 'Stop waiting');
     await see(page, 'The outcome is unknown');

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { keyText, unescapeBytes } from '../store/bytes.ts';
-import { changeOf, type Draft, startDraft } from '../store/draft.ts';
+import { changeOf, type Draft, hasBrokenJson, startDraft } from '../store/draft.ts';
 import type { Item } from '../store/reads.ts';
 import { parseRoute, type Route, routeOfKey } from '../store/route.ts';
 import type { Drafts } from './use-drafts.ts';
@@ -31,6 +31,7 @@ export function ItemForm({
   // While a write is pending, the newer version may be the user's own.
   const hasConflict = isOutdated && !writer.isBusy;
   const canSave = (isEdited || item === null) && !isOutdated && !writer.isBusy;
+  const breaksJson = useMemo(() => isEdited && hasBrokenJson(draft), [draft]);
   const edit = (fields: Partial<Draft>) => drafts.set(route.key, { ...draft, ...fields });
   const fieldProps = { draft, edit, isReadOnly: writer.isBusy };
 
@@ -54,6 +55,7 @@ export function ItemForm({
     >
       {isNew && <KeyField {...fieldProps} />}
       <ValueField {...fieldProps} />
+      {breaksJson && <p class="problem">This value is no longer a valid JSON object or array.</p>}
       {hasConflict && (
         <div class="problem">
           <strong role="alert">

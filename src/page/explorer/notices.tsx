@@ -1,3 +1,4 @@
+import { useRef } from 'preact/hooks';
 import { timeText } from '../../base/format.ts';
 import { keyText } from '../store/bytes.ts';
 import { linkTo, type Route, routeOfKey } from '../store/route.ts';
@@ -48,16 +49,24 @@ export function UnsavedEdits({ route, drafts }: { route: Route; drafts: Drafts }
 
 /** The status element always exists, because screen readers announce only changes to it. */
 export function WriteNotice({ writer: { notice, isBusy, dismiss } }: { writer: Writer }) {
+  const status = useRef<HTMLParagraphElement>(null);
+  // The button disappears, which would send a keyboard user back to the top of the page.
+  const keepingFocus = (action: () => void) => () => {
+    status.current?.focus();
+    action();
+  };
   return (
     <div class={notice ? `notice ${notice.tone}` : ''}>
-      <p role="status">{notice?.text}</p>
+      <p ref={status} role="status" tabIndex={-1}>
+        {notice?.text}
+      </p>
       {notice?.action && (
-        <button key={notice.action.name} type="button" class="primary" onClick={notice.action.run}>
+        <button key={notice.action.name} type="button" class="primary" onClick={keepingFocus(notice.action.run)}>
           {notice.action.name}
         </button>
       )}
       {notice && !isBusy && (
-        <button type="button" onClick={dismiss}>
+        <button type="button" onClick={keepingFocus(dismiss)}>
           Dismiss
         </button>
       )}

@@ -31,8 +31,7 @@ export async function commit(
     } catch (error) {
       const outcome = error instanceof HttpError ? outcomeOf(error, copy) : null;
       if (outcome !== null) return outcome;
-      // The node can say only of this copy that it changed nothing.
-      onRetry(describeFailure(error).replace(/^Nothing was changed: /, ''));
+      onRetry(describeFailure(error));
     }
     await sleep(RESEND_DELAY_MS, signal);
   }

@@ -1,5 +1,6 @@
 import { type Bytes, decodeUtf8, encodeUtf8, escapeBytes, hasHiddenCharacters, unescapeBytes } from './bytes.ts';
 import type { Change } from './changes.ts';
+import { formatJson } from './formatting.ts';
 import type { Item } from './reads.ts';
 
 /** The contents of the item form. */
@@ -47,6 +48,10 @@ export function startDraft(base: Item | null, newKey = ''): Draft {
 /** Compares the text, because deleting half of an escaped backslash leaves the bytes as they are. */
 export function isUnchanged(draft: Draft): boolean {
   return draft.expiry === 'keep' && draft.base !== null && draft.text === toEditable(draft.base.value).text;
+}
+
+export function hasBrokenJson(draft: Draft): boolean {
+  return formatJson(draft.base?.value ?? '') !== null && formatJson(fromEditable(draft)) === null;
 }
 
 /** Returns the change that replaces `before` with the draft. */

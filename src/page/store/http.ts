@@ -9,7 +9,10 @@ export class HttpError extends Error {
 
   constructor(status: number, body: { error?: string; remedy?: string; reason?: string }) {
     const { error = `the response has the status ${status}`, remedy = '', reason = '' } = body;
-    super(`${toSentence(error)} ${remedy}`.trim());
+    // The page retries a temporary error by itself. Its verdict is about one request, but would be read as the save's.
+    const cause = error.replace(/^(nothing was changed|this copy changed nothing|the outcome is unknown): /, '');
+    const isRetried = (status === 503 || status === 504) && reason !== 'UPGRADE_NEEDED';
+    super(isRetried ? toSentence(cause) : `${toSentence(error)} ${remedy}`.trim());
     this.status = status;
     this.reason = reason;
   }
