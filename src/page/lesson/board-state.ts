@@ -180,7 +180,9 @@ function describeLostCommitIndex({ id, core, disk }: ClusterNode, { commitIndexe
 function describeDirectoryMismatch({ id, core, disk }: ClusterNode): string | null {
   const listed = core === null ? undefined : findMemberDetail(core.configurations.current, id)?.directoryId;
   if (listed === undefined || listed === DIRECTORY_UNKNOWN || listed === disk.directoryId) return null;
-  return `${nameDirectory(id, listed)} is listed, not ${nameDirectory(id, disk.directoryId)}`;
+  const mismatch = `${nameDirectory(id, listed)} is listed, not ${nameDirectory(id, disk.directoryId)}`;
+  // Only an experiment makes a node unaware of its directory.
+  return core?.eligibility.directoryId === disk.directoryId ? mismatch : `ignores that ${mismatch}`;
 }
 
 /** Names each member by the data directory that the configuration lists for it, such as 3A. */

@@ -29,7 +29,7 @@ export function renderBoard(
       createElement(
         'small',
         { class: 'wide' },
-        'Logs by index. Each entry shows its term, and is filled once committed.',
+        'Logs by index. Each entry shows its term, and is filled once known to be committed.',
       ),
       renderIndexRow(board),
       ...nodes.map((node) => renderNodeRow(node, board.from, run)),
