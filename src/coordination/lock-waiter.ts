@@ -113,7 +113,8 @@ class WaitingCalls {
     if (this.#acquisition === null) return;
     const { controller, lease } = this.#acquisition;
     this.#acquisition = null;
-    controller.abort();
+    // The default reason would cost a stack trace for each call that an overload rejects.
+    controller.abort('canceled');
     const released = lease.then((unclaimed) => unclaimed.release());
     await awaitRelease(released, controller.signal, this.#context.clock);
   }

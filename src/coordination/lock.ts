@@ -145,7 +145,7 @@ export async function awaitRelease(
   clock: Clock,
 ): Promise<void> {
   const settled = new AbortController();
-  const finished = release.catch(() => {}).then(() => settled.abort());
+  const finished = release.catch(() => {}).then(() => settled.abort('settled'));
   await unlessAborted(finished, signal).catch(() => pause(RELEASE_GRACE_MS, settled.signal, clock));
 }
 
