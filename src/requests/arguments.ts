@@ -32,6 +32,9 @@ export interface WaitRequest {
   readonly waitedMs: number;
 }
 
+/** The most memory that a key in a `Buffer` of its own takes, including the object. */
+export const LISTED_KEY_BYTES = 400;
+
 /** The items that a `list` or `follow` selects. */
 export interface ListingRequest {
   readonly kind: 'listing';

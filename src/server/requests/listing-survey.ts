@@ -11,7 +11,7 @@ import { ticketTimeoutKeyOf } from '../../base/lock-tickets.ts';
 import { type FolderWriter, writeItemsAndFolders } from '../../kv/items/folders.ts';
 import type { Store } from '../../kv/items/store.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
-import type { ListingRequest } from '../../requests/arguments.ts';
+import { LISTED_KEY_BYTES, type ListingRequest } from '../../requests/arguments.ts';
 import { PAGE_ITEMS_MAX } from './page.ts';
 
 /** Keeps a step well under a millisecond. */
@@ -31,11 +31,13 @@ export class ListingSurvey implements FolderWriter {
   /** The first key that has not been examined; null after the last. */
   nextKey: Buffer | null;
   readonly #listing: ListingRequest;
+  readonly #slot: { chargeMemory(bytes: number): void };
   /** One more than a page has, so that the last page is known to be the last. */
   #entriesLeft: number;
   #stepItemsLeft = 0;
 
-  constructor(listing: ListingRequest, from: Buffer) {
+  constructor(listing: ListingRequest, from: Buffer, slot: { chargeMemory(bytes: number): void }) {
+    this.#slot = slot;
     this.#listing = listing;
     this.nextKey = from;
     this.#entriesLeft = Math.min(listing.itemsMax ?? PAGE_ITEMS_MAX, PAGE_ITEMS_MAX) + 1;
@@ -61,6 +63,7 @@ export class ListingSurvey implements FolderWriter {
     if (this.#listing.isLocksOnly) {
       if (!isListedLock(item)) return;
       this.lockKeys.push(Buffer.from(item.key, 'latin1'));
+      this.#slot.chargeMemory(LISTED_KEY_BYTES);
     }
     this.#entriesLeft--;
   }

@@ -20,7 +20,7 @@ export function buildListingPage(
 ): readonly PageChunk[] | null {
   const listing = argumentOf(slot, 'listing');
   const { store, timeMs } = context.replica.view;
-  if (listing.isLocksOnly || listing.separator) slot.progress ??= new ListingSurvey(listing, listing.from);
+  if (listing.isLocksOnly || listing.separator) slot.progress ??= new ListingSurvey(listing, listing.from, slot);
   const { progress } = slot;
   const survey = progress?.kind === 'survey' ? progress : undefined;
   // A single key is no more work than a `get`.
@@ -38,7 +38,7 @@ export function buildListingPage(
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
   if (next !== null && page.isEmpty) {
     const passed = { nextKey: next, changeOffset: store.changes.end };
-    slot.progress = listing.isLocksOnly ? new ListingSurvey(listing, next) : { kind: 'scan', passed };
+    slot.progress = listing.isLocksOnly ? new ListingSurvey(listing, next, slot) : { kind: 'scan', passed };
     return buildListingPage(slot, context, createPage);
   }
   page.end(next);

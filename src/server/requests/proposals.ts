@@ -1,7 +1,7 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { TransactionRequest } from '../../requests/arguments.ts';
+import { LISTED_KEY_BYTES, type TransactionRequest } from '../../requests/arguments.ts';
 import { commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
@@ -101,6 +101,8 @@ export function copyArguments(slot: Slot, parser: Request, input: Buffer): void 
     case 'prefix':
     case 'all':
       slot.argument = parser.argument;
+      if (slot.argument?.kind === 'listing')
+        slot.chargeMemory(LISTED_KEY_BYTES * (slot.argument.namedKeys?.length ?? 0));
       return;
     case 'nested':
     case 'none':

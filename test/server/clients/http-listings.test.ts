@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto';
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { lockIdOf } from '../../../src/base/lock-id.ts';
 import { encodeKey } from '../../../src/memcached/items.ts';
 import type { ClientPortOptions } from '../../../src/server/clients/connection-host.ts';
+import { Slot } from '../../../src/server/requests/slots.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask, type HttpRequest } from '../../support/http-client.ts';
@@ -40,7 +41,7 @@ async function serve(options: Partial<ClientPortOptions> = {}) {
     while (pages.at(-1).next) pages.push(await get(pages.at(-1).next));
     return pages;
   }
-  return { time, port, replica, send, get, store, pagesOf };
+  return { time, httpPort: server.httpPort ?? 0, port, replica, send, get, store, pagesOf };
 }
 
 it.each(range(4))('listings agree with a model of random keys (%i)', async (run) => {
@@ -143,6 +144,21 @@ describe('a listing', () => {
     'rejects %s',
     async (query) => expect(await (await serve()).get(`/items?${query}`)).toMatchObject({ code: 'REQUEST_INVALID' }),
   );
+
+  it('counts its named keys toward the memory of its connection', async () => {
+    const { httpPort, replica } = await serve();
+    const query = range(900)
+      .map((i) => `key=${i}`)
+      .join('&');
+    const charge = vi.spyOn(Slot.prototype, 'chargeMemory');
+    onTestFinished(() => charge.mockRestore());
+    replica.hold = true;
+    (await newClient(httpPort)).send(`GET /items?${query} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+    await expect.poll(() => replica.pendingReads).toBe(1);
+    replica.release();
+    // A `Buffer` takes about 100 bytes.
+    expect(charge.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(900 * 100);
+  });
 
   it('is not streamed with a parameter that a stream would ignore', async () => {
     const { send } = await serve();
