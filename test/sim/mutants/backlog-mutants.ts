@@ -236,8 +236,8 @@ export const backlogMutants: readonly Mutant[] = [
     name: 'new-locks-have-no-share',
     fault: 'lets a spike of other calls fail a few locks',
     file: 'client/nodes/send-queue.ts',
-    find: 'mayMoveUp(call)',
-    replace: 'false',
+    find: 'this.#reserved.add(call);',
+    replace: 'return;',
     test: OVERLOAD,
   },
   {
