@@ -37,7 +37,7 @@ import type { SendOptions } from './nodes/call.ts';
 import type { RequestEffect, Send } from './nodes/failover.ts';
 import { ClientClosed, refusedError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import { asNewItem, type NewItem } from './wrappers.ts';
+import { asNewItem, ignoreTransactionsUnsupported, type NewItem } from './wrappers.ts';
 
 /** One command of a transaction. */
 export interface Command {
@@ -156,7 +156,16 @@ export class Commands {
   add(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
     checkOptions(options, ADD_RULES);
     const write = buildWrite(toBytes(value), options);
-    return this.store(key, asNewItem(options)?.yields ? { ...write, yields: true } : write, null);
+    const item = asNewItem(options);
+    return item?.yields ? this.#addUnlessAwaited(key, { ...write, yields: true }, item) : this.store(key, write, null);
+  }
+
+  /** The `add` of a lock that has come through a wrapper. */
+  async #addUnlessAwaited(key: string, write: Write, item: NewItem): Promise<boolean> {
+    const unique = await this.#commitItem(key, write, null).catch(ignoreTransactionsUnsupported);
+    if (unique === undefined) return this.store(key, write, null);
+    item.onTicketsChecked?.(key);
+    return unique !== null;
   }
 
   cas(key: string, value: string | Uint8Array, unique: string, options: SetOptions = {}): Promise<boolean> {
@@ -227,10 +236,14 @@ export class Commands {
   /** See `ClientInternals.createItem`. */
   createItem(key: string, { command, value, ttlSeconds, yields }: NewItem): Promise<string | null> {
     const write = { ...buildWrite(value, { ttlSeconds }), yields };
-    const parts = storeCommand(this.toPrefixedKey(key), write, command === 'add' ? null : undefined, this.#clock);
+    return this.#commitItem(key, write, command === 'add' ? null : undefined);
+  }
+
+  #commitItem(key: string, write: Write, unique: null | undefined): Promise<string | null> {
+    const parts = storeCommand(this.toPrefixedKey(key), write, unique, this.#clock);
     const commands: Command[] = [{ key, parts }];
     const tickets = ticketsKeyOf(this.#keyPrefix + key);
-    if (yields && Buffer.byteLength(tickets) <= KEY_BYTES_MAX)
+    if (write.yields && Buffer.byteLength(tickets) <= KEY_BYTES_MAX)
       commands.push({ key: ticketsKeyOf(key), parts: [`check ${tickets} 0`] });
     return this.tryCommit(commands).then((outcome) => (outcome.isCommitted ? outcome.unique : null));
   }

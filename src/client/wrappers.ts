@@ -43,6 +43,8 @@ export interface NewItem {
   readonly isUpkeep?: boolean;
   /** Called each time the write is sent, unless a wrapper hides the item from the client. */
   readonly onSent?: () => void;
+  /** Called if a wrapper's `add` has checked the tickets of `key`, which is the key as it reached the client. */
+  readonly onTicketsChecked?: (key: string) => void;
 }
 
 /** What locks, holds and counters need beyond the public methods. */

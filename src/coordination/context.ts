@@ -15,6 +15,10 @@ export interface Context {
   readonly handovers: RecentKeys<number>;
   /** The locks that `tryLock` took, and that were just released. */
   readonly releases: RecentKeys<true>;
+  /** For each key, the last of the background deletions that clean up after writes with an unknown outcome. */
+  readonly discards: Map<string, Promise<unknown>>;
+  /** Until a wrapper's `add` has been seen to check a lock's tickets, each new lock has to read them first. */
+  addChecksTickets: boolean;
 }
 
 export function createContext(client: Client, clock: Clock): Context {
@@ -25,5 +29,7 @@ export function createContext(client: Client, clock: Clock): Context {
     heldItems: new HeldItems(client, clock),
     handovers: new RecentKeys(clock),
     releases: new RecentKeys(clock),
+    discards: new Map(),
+    addChecksTickets: false,
   };
 }

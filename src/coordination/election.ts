@@ -1,6 +1,6 @@
 /** Leader election among applications: the leader is whoever holds a lock, and candidates wait for that lock. */
 
-import { pause, withAnySignal } from '../base/abort.ts';
+import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
@@ -48,6 +48,8 @@ export function runForLeadership(
         if (!(error instanceof RaftkvError && TRANSIENT_CODES.includes(error.code))) throw error;
         report(error);
         await pause(RETRY_DELAY_MS, stopped, clock);
+        // The failed attempt may hold the lock until it is discarded, and another would only add to an overload.
+        await unlessAborted(Promise.resolve(context.discards.get(key)), stopped).catch(() => {});
         continue;
       }
       if ((await runWhileLeader(lock, work, stopped, clock)) === 'finished') return;

@@ -45,27 +45,27 @@ export async function createItem(context: Context, key: string, request: NewItem
   let startMs = clock.monotonicMs();
   // The first attempt may be the one that takes effect.
   let firstSentMs: number | undefined;
-  const item = { ...request, onSent: () => (firstSentMs ??= clock.monotonicMs()) };
+  const item: NewItem = {
+    ...request,
+    onSent: () => (firstSentMs ??= clock.monotonicMs()),
+    // A wrapper that does more to a key than add a prefix keeps the tickets elsewhere.
+    onTicketsChecked: (checkedKey) => (context.addChecksTickets = checkedKey.endsWith(key)),
+  };
   const created = (unique: string) => ({ unique, sentMs: Math.max(startMs, firstSentMs ?? startMs) });
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
-  const discard = () => {
-    // Nobody waits for this, so it can outlast an outage. But by then, only a lock's value is certain to be its own.
-    const mayRetry = hasLockId(value.toString()) ? isBacklogOrOutage : isBacklog;
-    return deleteItem(context, key, { ...item, unique: NO_UNIQUE }, mayRetry).catch(() => {});
-  };
   let repeated: Promise<unknown> = Promise.resolve();
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
     if (unique !== undefined) return unique === null ? 'taken' : created(unique);
-    if (item.yields && (await readTickets(client, key)) !== null) return 'taken';
+    if (item.yields && !context.addChecksTickets && (await readTickets(client, key)) !== null) return 'taken';
     startMs = clock.monotonicMs();
     if ((await write()) === false) return 'taken';
   } catch (error) {
     if (!isOutcomeUnknown(error)) throw error;
     if (command === 'set') {
       // A caller who has aborted never sees this error, and expects no item.
-      if (item.signal?.aborted) void discard();
+      if (item.signal?.aborted) void discardItem(context, key, item);
       throw error;
     }
     // A read alone could overtake that `add`, whose item would then have no holder until it expires.
@@ -73,11 +73,27 @@ export async function createItem(context: Context, key: string, request: NewItem
   }
   const reading = repeated.then(() => client.getItem(key));
   const stored = await reading.catch((error: unknown) => {
-    void discard();
+    void discardItem(context, key, item);
     throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
   });
   if (stored === null) return 'expired';
   return stored.value.equals(value) ? created(stored.unique) : 'taken';
+}
+
+/**
+ * Deletes an item that may have been stored. The deletions of one lock run one at a time. Otherwise a caller that keeps
+ * retrying would add more and more of them, and they would sustain the overload that makes it fail.
+ */
+async function discardItem(context: Context, key: string, item: NewItem): Promise<void> {
+  const { discards } = context;
+  const own = { ...item, unique: NO_UNIQUE };
+  // Only a lock's value is certain to still be its own after a wait, such as for the end of an outage.
+  if (!hasLockId(item.value.toString())) return void deleteItem(context, key, own).catch(() => {});
+  const discard = () => deleteItem(context, key, own, isBacklogOrOutage).catch(() => {});
+  const deletion = discards.get(key)?.then(discard) ?? discard();
+  discards.set(key, deletion);
+  await deletion;
+  if (discards.get(key) === deletion) discards.delete(key);
 }
 
 /**

@@ -1,17 +1,18 @@
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { createDeferred } from '../../src/base/abort.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import type { Client, RaftkvClient } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
-import { notDoneError } from '../../src/client/nodes/outcomes.ts';
+import { notDoneError, outcomeUnknownError } from '../../src/client/nodes/outcomes.ts';
 import { createContext } from '../../src/coordination/context.ts';
 import { deleteItem } from '../../src/coordination/item-writes.ts';
-import { tryLock } from '../../src/coordination/main.ts';
+import { lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { until } from '../support/cluster.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { holdItem, takeLock } from './support.ts';
+import { awaitCalls, holdItem, runForLeadership, takeLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
@@ -112,4 +113,85 @@ it('a release is repeated although it has waited in the backlog for longer than 
   time.advance(1);
   expect(await deletion).toBe(true);
   expect(await store.get('job')).toBeNull();
+});
+
+describe('after attempts whose outcome is unknown', () => {
+  /** Until `recover`, each `add` loses its response, and each `delete` is stuck. */
+  async function newOverloadedStore() {
+    const { store } = await newStore();
+    const recovery = createDeferred();
+    const counts = { add: 0, delete: 0 };
+    let isOverloaded = true;
+    const client: Client = {
+      ...store,
+      async add(...args) {
+        const isAdded = await store.add(...args);
+        counts.add++;
+        if (isOverloaded) throw outcomeUnknownError('no answer within 15000 ms');
+        return isAdded;
+      },
+      async delete(...args) {
+        counts.delete++;
+        await recovery.promise;
+        return store.delete(...args);
+      },
+    };
+    const recover = () => {
+      isOverloaded = false;
+      recovery.resolve();
+    };
+    return { store, client, counts, recover };
+  }
+
+  it('a caller that retries has one cleanup pending, and leaves no lock behind', async () => {
+    const { store, client, counts, recover } = await newOverloadedStore();
+    for (let i = 0; i < 5; i++) {
+      await store.delete('job');
+      await expect(tryLock(client, 'job', TTL)).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    }
+    expect(counts.delete).toBe(1);
+    recover();
+    await expect.poll(() => store.get('job')).toBeNull();
+  });
+
+  it.each(['leads', 'can withdraw'])('a candidate sends no more until it has cleaned up, and %s', async (end) => {
+    const { client, counts, recover } = await newOverloadedStore();
+    const [time, controller] = [createManualClock(), new AbortController()];
+    let hasLed = false;
+    const work = async () => {
+      hasLed = true;
+    };
+    const leading = runForLeadership(client, 'job', { ...TTL, signal: controller.signal }, work, time.clock);
+    await expect.poll(() => counts.delete).toBe(1);
+    const before = { ...counts };
+    for (let i = 0; i < 5; i++) await awaitCalls(() => time.advance(1_000));
+    expect(counts).toEqual(before);
+    if (end === 'leads') recover();
+    else controller.abort();
+    await leading;
+    expect(hasLed).toBe(end === 'leads');
+  });
+});
+
+it.each([
+  ['adds a prefix', (key: string) => `app:${key}`],
+  ['encodes keys', (key: string) => Buffer.from(key).toString('hex')],
+])("a new lock yields to an older client's ticket through a wrapper that %s", async (_, rename) => {
+  const { store } = await newStore();
+  const queued = createDeferred<string>();
+  const client: Client = {
+    ...store,
+    add: (key, ...rest) => store.add(rename(key), ...rest),
+    getItem: (key) => store.getItem(rename(key)),
+    getMany: () => new Promise(() => {}),
+    delete: (key, unique) => store.delete(rename(key), unique),
+    follow: () => new Promise(() => queued.resolve('queued')),
+  };
+  await (await lock(client, 'first', TTL)).release();
+  await store.set(rename('job.waiting'), '1', TTL);
+  const controller = new AbortController();
+  const taking = lock(client, 'job', { ...TTL, signal: controller.signal });
+  expect(await Promise.race([taking, queued.promise])).toBe('queued');
+  controller.abort();
+  await taking.catch(() => {});
 });
