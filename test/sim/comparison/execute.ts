@@ -97,9 +97,9 @@ function startClients(
   libraries: readonly Library[],
   random: Random,
 ): Participant[] {
-  const { clients, link, hasTls, isBalanced, timeoutMs, wrapper } = program;
+  const { clients, link, hasTls, isBalanced, timeoutMs, nodeTimeoutMs, wrapper } = program;
   const nodes = isBalanced ? [BALANCED_HOST] : service.nodes.map(hostOf);
-  const options = { nodes, discovery: false, timeoutMs, ...LOGIN };
+  const options = { nodes, discovery: false, timeoutMs, ...(nodeTimeoutMs && { nodeTimeoutMs }), ...LOGIN };
   const participants: Participant[] = [];
   for (let index = 0; index < clients; index++) {
     const process = new SimProcess(world, 100 + index, random.fork(index), service.nodes);

@@ -29,6 +29,7 @@ export const programSchema = z.strictObject({
   seed: z.int(),
   clients: z.int(),
   timeoutMs: z.number(),
+  nodeTimeoutMs: z.number().optional(),
   fleet: z.enum(['uniform', 'mixed', 'older nodes']),
   isBalanced: z.boolean(),
   hasTls: z.boolean(),

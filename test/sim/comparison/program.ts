@@ -48,6 +48,7 @@ export interface Program {
   readonly seed: number;
   readonly clients: number;
   readonly timeoutMs: number;
+  readonly nodeTimeoutMs?: number | undefined;
   /** In a `mixed` fleet, every other client is 1.0.0-rc.1's. `older nodes` have no lock queues. */
   readonly fleet: 'uniform' | 'mixed' | 'older nodes';
   readonly isBalanced: boolean;
@@ -85,6 +86,8 @@ export function isOrdered({ clients, writer, wrapper }: Program, { isShared, kin
   return isAlone && wrapper !== 'delays calls' && kinds.map(kindOf).every(({ model, effect }) => model || !effect);
 }
 
+const DEFAULT_NODE_TIMEOUT_MS = 3_000;
+
 /** These bound the time that it takes to simulate a program. */
 const FLOW_CALLS_MAX = 900;
 const FLOW_BYTES_MAX = 2_000_000;
@@ -101,7 +104,10 @@ export function programOf(seed: number): Program {
   const program = withShape(generateProgram(seed, random), random);
   // TCP sends at least one packet per round trip. Only a full link is slower, and a new connection does not widen it.
   const isFull = program.link.bytesPerMs * program.link.roundTripMs < PACKET_BYTES;
-  return { ...program, sharesLink: isFull || random.chance(0.5) };
+  // The manual says to raise the node timeout on such a link. Otherwise every release keeps failing over.
+  const packetMs = Math.ceil(PACKET_BYTES / program.link.bytesPerMs);
+  const patience = packetMs > DEFAULT_NODE_TIMEOUT_MS && { nodeTimeoutMs: 2 * packetMs };
+  return { ...program, ...patience, sharesLink: isFull || random.chance(0.5) };
 }
 
 function withShape(program: Program, random: Random): Program {
@@ -201,10 +207,12 @@ const LOCK_BYTES = 220;
 function withRush(program: Program, random: Random): Program {
   const { timeoutMs } = program;
   const kind = random.pick(['lock', 'tryLock', 'hold', 'transact', 'transact']);
-  const [carriedPerTimeout, excess] = [count(random, 30, 60), random.pick([4, 6])];
+  const isContended = kind === 'transact';
+  // With fewer locks, the link would be so thin that one packet takes about as long as the client waits for a node.
+  const carriedPerTimeout = isContended ? count(random, 30, 60) : count(random, 100, 130);
+  const excess = random.pick([4, 6]);
   const steps = RUSH_TIMEOUTS * carriedPerTimeout * excess;
   const callMs = timeoutMs / carriedPerTimeout;
-  const isContended = kind === 'transact';
   const rush: Flow = {
     ...{ name: 'a', kinds: [kind], isShared: false, steps, keys: isContended ? 1 : steps, startMs: 0, burst: 1 },
     ...{ gapMs: callMs / excess, valueBytes: 8, paddingBytesMax: 1, functionMs: callMs * scale(random, 0.01, 0.05) },
@@ -214,8 +222,8 @@ function withRush(program: Program, random: Random): Program {
   const link = { roundTripMs: callMs / 3, bytesPerMs: isContended ? Infinity : LOCK_BYTES / callMs, handshakeMs: 0 };
   const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, fleet: 'uniform' } as const;
   const pause = random.chance(0.5) ? { atMs: timeoutMs, forMs: timeoutMs / 16 } : null;
-  // Through a wrapper, a lock also reads, and the excess alone then fills this link: see the finding clients-126239.
-  const wrapper = isContended ? program.wrapper : null;
+  // The manual warns that renewals wait behind other writes if a wrapper does not pass their options on.
+  const wrapper = !isContended && program.wrapper?.startsWith('forwards only') ? null : program.wrapper;
   return { ...program, ...alone, link, pause, wrapper, flows: [rush, held], carriedShare: 1 / excess };
 }
 
@@ -304,6 +312,7 @@ function generateFlow(
 /** Returns the program as pseudocode. `calls.ts` defines the functions. */
 export function formatProgram(program: Program): string {
   const { clients, timeoutMs, isBalanced, hasTls, isWarm, link, syncMs, flows, limit, writer, fault, pause } = program;
+  const nodeTimeout = program.nodeTimeoutMs ? `, nodeTimeoutMs: ${program.nodeTimeoutMs}` : '';
   const lines = [
     `// ${clients} client(s), ${isWarm ? 'already connected' : 'not yet connected'}; round trip ${link.roundTripMs} ms, ${link.bytesPerMs} kB/s ${program.sharesLink ? 'in total' : 'per connection'}, handshake ${link.handshakeMs} ms, sync ${syncMs} ms`,
     limit && `// ${limit.kind === 'item' ? 'itemBytesMax' : 'quota of the first key'}: ${limit.bytes} bytes`,
@@ -311,7 +320,7 @@ export function formatProgram(program: Program): string {
       `// another process changes each shared key ${writer.isRegular ? '' : 'about '}every ${writer.everyMs} ms`,
     fault && `// at ${fault.atMs} ms: ${fault.kind} (${fault.forMs} ms), ${program.faultCount} time(s)`,
     pause && `// at ${pause.atMs} ms: the application blocks for ${pause.forMs} ms`,
-    `connect({ nodes: ${isBalanced ? '[balancer]' : 'allNodes'}, timeoutMs: ${timeoutMs}${hasTls ? ', tls' : ''} });`,
+    `connect({ nodes: ${isBalanced ? '[balancer]' : 'allNodes'}, timeoutMs: ${timeoutMs}${nodeTimeout}${hasTls ? ', tls' : ''} });`,
     program.fleet === 'uniform' ? null : `// fleet: ${program.fleet}`,
     program.wrapper && `// a wrapper ${program.wrapper}`,
     ...flows.flatMap(formatFlow),
