@@ -75,8 +75,25 @@ export function partiesOf(fleet: Fleet): Party[] {
     .map((member) => partyOf([member], false));
 }
 
+/** The fleets without queues that show what `party` had before. If it starves in one of them, it is owed nothing. */
+export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Fleet[] {
+  const before = beforeUpgrade(fleet);
+  const own = fleet.members[index] as Member;
+  const isSkipped = fleet.members.some((other) => takesTickets(other) && other.roundTripMs < own.roundTripMs);
+  if (!takesTickets(own) || !isSkipped) return [before];
+  // Whether a nearer older client skips it every time depends on how their cycles line up, so one distance is no proof.
+  const movedBy = (factor: number) => ({
+    ...before,
+    members: fleet.members.map((member, i) => {
+      if (member === own) return { ...own, roundTripMs: factor * own.roundTripMs };
+      return member.kind === 'waiting add' ? member : (before.members[i] as Member);
+    }),
+  });
+  return [before, movedBy(0.8), movedBy(0.9)];
+}
+
 /** The same fleet when nothing could queue yet. */
-export function beforeUpgrade(fleet: Fleet): Fleet {
+function beforeUpgrade(fleet: Fleet): Fleet {
   const members = fleet.members.map((member): Member => {
     const { node, roundTripMs, holdMs, pauseMs, startMs } = member;
     const place = { node, roundTripMs, holdMs, pauseMs, startMs };
