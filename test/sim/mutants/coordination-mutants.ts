@@ -202,8 +202,8 @@ export const coordinationMutants: readonly Mutant[] = [
     name: 'outage-orphans-lock',
     fault: 'stops looking for a lock that it may have taken before the outage ends, as 1.0.0-rc.2 did',
     file: 'coordination/item-writes.ts',
-    find: '? isBacklogOrOutage :',
-    replace: '? isBacklog :',
+    find: 'own, isBacklogOrOutage)',
+    replace: 'own, isBacklog)',
     test: 'test/sim/applications/lock-outage.test.ts',
   },
   {
