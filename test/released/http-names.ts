@@ -78,6 +78,20 @@ const REQUESTS: readonly HttpRequest[] = [
   { line: 'PUT /items/once?requestId=', body: 'ada' },
   { line: 'DELETE /items/once?requestId=2' },
   { ...transaction('', { op: 'sumup', key: 'sum' }), line: 'POST /transactions?requestId=3' },
+  { line: 'PUT /items/once?requestId=undefined', body: 'ada' },
+  { line: 'PUT /items/tree:leaf?flags=2&ttl=3600', body: 'text' },
+  { line: 'PUT /items/tree:%FF:leaf', body: 'text' },
+  transaction('that sets flags', { op: 'set', key: 'tree:branch:leaf', value: 'text', flags: 2 }),
+  { line: 'GET /items?prefix=tree:&limit=1' },
+  { line: 'GET /items?prefix=tree:&limit=none' },
+  { line: 'GET /items?prefix=tree:&values=false' },
+  { line: 'GET /items?prefix=tree:&separator=:' },
+  { line: 'GET /items?key=tree:leaf&key=none' },
+  { line: 'PUT /items/held:a?ttl=3600', body: '10cc10cc-0000-8000-0000-000000000000 ada' },
+  { line: 'PUT /items/held:b?ttl=3600', body: '10cc10cc-0000-8000-0000-000000000001' },
+  { line: 'GET /locks?prefix=held:' },
+  { line: 'GET /locks?prefix=held:&limit=1' },
+  { line: 'GET /data' },
 ];
 
 /** Returns the status codes, headers, fields and events of the HTTP client API at `base`. */

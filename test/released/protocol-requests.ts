@@ -209,6 +209,8 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'begin\r\nadd lock 0 30 3 wait=0\r\nada\r\ncommit',
   'begin\r\nadd lock 0 30 3 wait=1\r\nada\r\ncommit',
   'follow lock W1000',
+
+  'ms held 36 E40 T30\r\n10cc10cc-0000-8000-0000-000000000000\r\nlist * l',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */

@@ -105,7 +105,8 @@ function parseLines(text: string): unknown {
 
 const JSON_HEADERS = { 'content-type': 'application/json' };
 /** The headers that applications read. The others are for browsers and for HTTP itself. */
-const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|(x-)?raftkv-.+)$/;
+const HEADERS =
+  /^(location|allow|content-type|content-disposition|etag|idempotent-replayed|access-control-.+|(x-)?raftkv-.+)$/;
 
 export async function namesInResponse(response: Response): Promise<Facts> {
   const type = response.headers.get('content-type') ?? '';

@@ -205,6 +205,7 @@ async function runUnderLock(session: Session, shell: Shell): Promise<void> {
   await shell.run('lock shop:lock');
   const holder = await shell.start('lock --ttl 3600 shop:lock', 'RAFTKV_LOCK_');
   await shell.run('lock --wait 0 shop:lock -- true', ' and a held lock');
+  await shell.run('cli --json locks shop:');
   await send(session, 'ops', 'delete shop:lock');
   session.names['raftkv lock that loses its lock'] = { 'exit code': [await holder.exitCode] };
 }
