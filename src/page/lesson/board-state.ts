@@ -174,7 +174,7 @@ function describeFacts({ id, core, disk }: ClusterNode, topics: Topics, { value,
 /** Explains why the committed entries of a crashed node are no longer filled. */
 function describeLostCommitIndex({ id, core, disk }: ClusterNode, { commitIndexesAtCrash }: Transcript): string[] {
   const isLost = core === null && (commitIndexesAtCrash.get(id) ?? 0) > disk.hardState.commitIndex;
-  return isLost && disk.entries.length > 0 ? ['commitIndex falls back to its last saved value'] : [];
+  return isLost && disk.entries.length > 0 ? ['commitIndex is volatile; raftkv saves it lazily'] : [];
 }
 
 function describeDirectoryMismatch({ id, core, disk }: ClusterNode): string | null {

@@ -18,7 +18,6 @@ const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 const REVISED_STEPS = {
   '#1': '#commit-v2',
   '#4': '#no-op-v2',
-  '#4.4.4': '#no-op-v2.4.no-op-v2',
   '#5.6.5': '#stalled-disk-v2.6.stalled-disk-v2',
   '#9': '#snapshots-v2',
   '#figure-8.5': '#figure-8-v2.5',
@@ -249,7 +248,7 @@ describe('the lessons', () => {
   });
 
   it("explain why a crashed node's committed entries turn hollow", () => {
-    expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex falls back to its last saved value']);
+    expect(nodesAt(at('#retries.4'))[1]?.facts).toEqual(['commitIndex is volatile; raftkv saves it lazily']);
     // This node crashed before it knew of any commit.
     expect(nodesAt(at('#no-op-v2.1'))[4]?.facts).toEqual([]);
   });
