@@ -3,7 +3,6 @@ import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
 import { hasLockId } from '../base/lock-id.ts';
 import type { Client } from '../client/api.ts';
-import { outcomeUnknownError } from '../client/nodes/outcomes.ts';
 import {
   ignoreTransactionsUnsupported,
   internalsOf,
@@ -74,10 +73,17 @@ export async function createItem(context: Context, key: string, request: NewItem
   const reading = repeated.then(() => client.getItem(key));
   const stored = await reading.catch((error: unknown) => {
     void discardItem(context, key, item);
-    throw outcomeUnknownError(`${previewValue(key)} could not be read back, and may exist until it expires (${error})`);
+    throw unconfirmedItemError(command, key, error);
   });
   if (stored === null) return 'expired';
   return stored.value.equals(value) ? created(stored.unique) : 'taken';
+}
+
+/** Names the request, so that `attributeError` can name the application's call instead. */
+function unconfirmedItemError(command: string, key: string, cause: unknown): RaftkvError {
+  const problem = 'the outcome of the write is unknown: the item could not be read back';
+  const remedy = 'Try again. The item may exist until the client has deleted it, or for its ttlSeconds.';
+  return new RaftkvError('OUTCOME_UNKNOWN', `${command} ${previewValue(key)}: ${problem} (${cause})`, remedy, cause);
 }
 
 /**

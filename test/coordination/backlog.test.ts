@@ -127,7 +127,7 @@ describe('after attempts whose outcome is unknown', () => {
       async add(...args) {
         const isAdded = await store.add(...args);
         counts.add++;
-        if (isOverloaded) throw outcomeUnknownError('no answer within 15000 ms');
+        if (isOverloaded) throw outcomeUnknownError('no answer within 15000 ms', 'BACKLOG');
         return isAdded;
       },
       async delete(...args) {
@@ -142,6 +142,16 @@ describe('after attempts whose outcome is unknown', () => {
     };
     return { store, client, counts, recover };
   }
+
+  it('the error names the call, and keeps the reason', async () => {
+    const { client } = await newOverloadedStore();
+    const message = expect.stringMatching(/^lock "job": the outcome of the write is unknown/);
+    await expect(lock(client, 'job', TTL)).rejects.toMatchObject({
+      code: 'OUTCOME_UNKNOWN',
+      reason: 'BACKLOG',
+      message,
+    });
+  });
 
   it('a caller that retries has one cleanup pending, and leaves no lock behind', async () => {
     const { store, client, counts, recover } = await newOverloadedStore();
