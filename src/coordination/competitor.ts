@@ -127,7 +127,7 @@ export class Competitor {
 
 /** A caller can wait for a held lock although the store, quota or disk is full. */
 function ignoreRejectedWrite(error: unknown): null {
-  if (!(error instanceof RaftkvError)) throw error;
+  if (!(error instanceof RaftkvError) || error.code === 'OUTCOME_UNKNOWN') throw error;
   if (['REQUEST_REFUSED', 'QUOTA_EXCEEDED'].includes(error.code) || error.reason === 'DISK_FULL') return null;
   throw error;
 }
