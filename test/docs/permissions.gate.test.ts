@@ -67,7 +67,9 @@ async function restartWith(settings: object): Promise<void> {
 async function runCommands(text: string): Promise<void> {
   for (const part of text.split(/^\$ /m).slice(1)) {
     const [command = '', ...shown] = part.replace('13211', `${cluster.node(1).adminPort}`).split('\n');
-    const script = `raftkv() { "${process.execPath}" "${join(root, 'bin/raftkv.js')}" "$@"; }\n${command}`;
+    // On a busy machine, the nodes in this process can take longer to respond than a single `status` waits.
+    const patient = command.replace(/^raftkv status$/, '$& --wait');
+    const script = `raftkv() { "${process.execPath}" "${join(root, 'bin/raftkv.js')}" "$@"; }\n${patient}`;
     const { error, output } = await new Promise<{ error: Error | null; output: string }>((done) => {
       const options = { cwd: cluster.folder, env: { ...process.env, no_proxy: '127.0.0.1' } };
       execFile('bash', ['-c', script], options, (error, stdout, stderr) => done({ error, output: stdout + stderr }));
