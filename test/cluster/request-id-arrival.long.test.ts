@@ -13,6 +13,8 @@ import { connectText } from '../support/text-client.ts';
 
 /** By default, long enough for two epochs of the records to begin. */
 const LOAD_MS = 1000 * Number(process.env['RAFTKV_SECONDS'] ?? 45);
+/** The manual lets a node reject a write that it has held for this long, as it may on a busy machine. */
+const DELAYED_MS_MIN = 20_000;
 const USES_REAL_TIME = process.env['RAFTKV_REAL_TIME'] !== undefined;
 const HEADERS = `Host: localhost\r\nAuthorization: Basic ${btoa(`${USER}:${PASSWORD}`)}\r\n`;
 const requestOf = (what: string, body: string, fields = HEADERS) =>
@@ -68,23 +70,26 @@ function connectorOf(cluster: Cluster, id: number, isSecure: boolean): () => Soc
 /** Keeps `depth` writes in flight until `endMs`, and counts the responses by their status or reason. */
 function write(socket: Socket, depth: number, endMs: number, counts: Record<string, number>): Promise<unknown> {
   const put = () => requestOf(`PUT /items/key?requestId=${randomUUID()}`, 'x'.repeat(100));
-  let inFlight = 0;
+  const sendTimesMs: number[] = [];
+  let responseMs = 0;
   let partialLine = '';
   const refill = () => {
-    socket.write(Array.from({ length: depth - inFlight }, put).join(''));
-    inFlight = depth;
+    const requests = Array.from({ length: depth - sendTimesMs.length }, put);
+    sendTimesMs.push(...requests.map(() => performance.now()));
+    socket.write(requests.join(''));
   };
   refill();
   socket.setEncoding('latin1').on('data', (chunk: string) => {
     const text = partialLine + chunk;
     const end = text.lastIndexOf('\n') + 1;
     partialLine = text.slice(end);
-    for (const [name] of text.slice(0, end).matchAll(/(?<=HTTP\/1.1 )\d+|REQUEST_\w+/g)) {
+    for (const [word] of text.slice(0, end).matchAll(/(?<=HTTP\/1.1 )\d+|REQUEST_\w+/g)) {
+      if (/^\d/.test(word)) responseMs = performance.now() - (sendTimesMs.shift() ?? 0);
+      const name = word === 'REQUEST_DELAYED' && responseMs >= DELAYED_MS_MIN ? 'really delayed' : word;
       counts[name] = (counts[name] ?? 0) + 1;
-      if (/^\d/.test(name)) inFlight--;
     }
     if (performance.now() < endMs) refill();
-    else if (inFlight === 0) socket.destroy();
+    else if (sendTimesMs.length === 0) socket.destroy();
   });
   return new Promise((resolve) => socket.on('error', () => {}).on('close', resolve));
 }
@@ -94,7 +99,7 @@ it.each([
   { name: 'deep TLS pipelines to a throttled node', clients: 2, depth: 1500, secure: true, isThrottled: true },
   { name: '1,000 short connections', clients: 1000, depth: 1, secure: false, isThrottled: false },
   { name: '1,000 short connections to a throttled node', clients: 1000, depth: 1, secure: false, isThrottled: true },
-])('no write is rejected as late under $name', async ({ name, clients, depth, secure, isThrottled }) => {
+])('no recent write is rejected as late under $name', async ({ name, clients, depth, secure, isThrottled }) => {
   const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
   if (isThrottled) onTestFinished(throttle(cluster, follower));
   const open = connectorOf(cluster, follower, secure);
