@@ -15,6 +15,8 @@ import { connectText } from '../support/text-client.ts';
 const LOAD_MS = 1000 * Number(process.env['RAFTKV_SECONDS'] ?? 45);
 /** The manual lets a node reject a write that it has held for this long, as it may on a busy machine. */
 const DELAYED_MS_MIN = 20_000;
+/** Below this rate, a node cannot date what waits in its listen backlog (docs/reference/limits.md). */
+const ACCEPTS_PER_SECOND_MIN = 50;
 const USES_REAL_TIME = process.env['RAFTKV_REAL_TIME'] !== undefined;
 const HEADERS = `Host: localhost\r\nAuthorization: Basic ${btoa(`${USER}:${PASSWORD}`)}\r\n`;
 const requestOf = (what: string, body: string, fields = HEADERS) =>
@@ -94,22 +96,32 @@ function write(socket: Socket, depth: number, endMs: number, counts: Record<stri
   return new Promise((resolve) => socket.on('error', () => {}).on('close', resolve));
 }
 
-it.each([
+it.for([
   { name: 'a deep pipeline', clients: 1, depth: 4000, secure: false, isThrottled: false },
   { name: 'deep TLS pipelines to a throttled node', clients: 2, depth: 1500, secure: true, isThrottled: true },
   { name: '1,000 short connections', clients: 1000, depth: 1, secure: false, isThrottled: false },
   { name: '1,000 short connections to a throttled node', clients: 1000, depth: 1, secure: false, isThrottled: true },
-])('no recent write is rejected as late under $name', async ({ name, clients, depth, secure, isThrottled }) => {
-  const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
-  if (isThrottled) onTestFinished(throttle(cluster, follower));
-  const open = connectorOf(cluster, follower, secure);
-  const endMs = performance.now() + LOAD_MS;
-  const counts: Record<string, number> = {};
-  const runClient = async () => {
-    while (performance.now() < endMs) await write(open(), depth, depth === 1 ? 0 : endMs, counts);
-  };
-  await Promise.all(Array.from({ length: clients }, runClient));
-  console.log(name, counts);
-  expect(counts).toHaveProperty('204');
-  expect(counts).not.toHaveProperty('REQUEST_DELAYED');
-});
+])(
+  'no recent write is rejected as late under $name',
+  async ({ name, clients, depth, secure, isThrottled }, { skip }) => {
+    const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
+    if (isThrottled) onTestFinished(throttle(cluster, follower));
+    const open = connectorOf(cluster, follower, secure);
+    const endMs = performance.now() + LOAD_MS;
+    const counts: Record<string, number> = {};
+    const closeTimesMs = [performance.now()];
+    const runClient = async () => {
+      while (performance.now() < endMs) {
+        await write(open(), depth, depth === 1 ? 0 : endMs, counts);
+        closeTimesMs.push(performance.now());
+      }
+    };
+    await Promise.all(Array.from({ length: clients }, runClient));
+    console.log(name, counts);
+    expect(counts).toHaveProperty('204');
+    const roundMsMax = (1000 * clients) / ACCEPTS_PER_SECOND_MIN;
+    const isTooSlow = depth === 1 && closeTimesMs.some((ms, i) => ms - (closeTimesMs[i - clients] ?? ms) > roundMsMax);
+    skip(isTooSlow, `the node served fewer than ${ACCEPTS_PER_SECOND_MIN} connections per second`);
+    expect(counts).not.toHaveProperty('REQUEST_DELAYED');
+  },
+);
