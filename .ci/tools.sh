@@ -37,7 +37,7 @@ missing_tools() {
   command -v curl >/dev/null || missing+=(curl)
   command -v openssl >/dev/null || missing+=(openssl)
   command -v memccapable >/dev/null || missing+=(libmemcached-tools libsasl2-modules)
-  php -m 2>/dev/null | grep -q '^memcached$' || missing+=(php-cli php-memcached)
+  php --ri memcached &>/dev/null || missing+=(php-cli php-memcached)
   /usr/bin/python3 -c 'import pylibmc' 2>/dev/null || missing+=(python3-pylibmc)
   /usr/bin/python3 -c 'import django, pymemcache' 2>/dev/null || missing+=(python3-django python3-pymemcache)
   /usr/bin/python3 -c 'import tooz' 2>/dev/null || missing+=(python3-tooz)
