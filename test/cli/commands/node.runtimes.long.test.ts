@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { FORWARDED_SIGNAL_MS_MAX } from '../../../src/cli/terminal/signals.ts';
 import { SPAWNER_VARIABLE } from '../../../src/node/messages.ts';
 import { bundleProgram } from '../../support/bundle.ts';
@@ -115,10 +115,11 @@ describe.concurrent('raftkv node', () => {
     await node.until('stopped');
   });
 
-  it.skipIf(!HAS_TERMINAL).each([
+  // The imported `onTestFinished` would attach the cleanup to whichever concurrent test started last.
+  it.skipIf(!HAS_TERMINAL).for([
     ['stops when its terminal closes', '', '< /dev/tty', 'terminal closed'],
     ['keeps running under nohup, and reloads its files', 'nohup', '', 'no leader'],
-  ])('%s', async (_, launcher, input, answer) => {
+  ])('%s', async ([, launcher, input, answer], { onTestFinished }) => {
     const log = join(folder, `terminal ${launcher}`);
     const command = `${launcher} "${process.execPath}" "${program}" "${config}" 2 behaves ${input} > "${log}" & echo $! > "${log} pid"; sleep 60`;
     const terminal = spawn('script', ['--quiet', '--command', command, '/dev/null'], { stdio: 'ignore' });
