@@ -17,6 +17,8 @@ const LOAD_MS = 1000 * Number(process.env['RAFTKV_SECONDS'] ?? 45);
 const DELAYED_MS_MIN = 20_000;
 /** Below this rate, a node cannot date what waits in its listen backlog (docs/reference/limits.md). */
 const ACCEPTS_PER_SECOND_MIN = 50;
+/** Out of every 100 ms. The backlog never empties, but the node stays well above that rate, unlike with 10 ms. */
+const ACCEPTING_MS = 30;
 const USES_REAL_TIME = process.env['RAFTKV_REAL_TIME'] !== undefined;
 const HEADERS = `Host: localhost\r\nAuthorization: Basic ${btoa(`${USER}:${PASSWORD}`)}\r\n`;
 const requestOf = (what: string, body: string, fields = HEADERS) =>
@@ -105,7 +107,7 @@ it.for([
   'no recent write is rejected as late under $name',
   async ({ name, clients, depth, secure, isThrottled }, { skip }) => {
     const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
-    if (isThrottled) onTestFinished(throttle(cluster, follower));
+    if (isThrottled) onTestFinished(throttle(cluster, follower, depth === 1 ? ACCEPTING_MS : undefined));
     const open = connectorOf(cluster, follower, secure);
     const endMs = performance.now() + LOAD_MS;
     const counts: Record<string, number> = {};

@@ -9,12 +9,12 @@ interface Processes {
 }
 
 /** Stops the node's process for most of each period, until the returned function is called. */
-export function throttle(cluster: Processes, id: number): () => void {
+export function throttle(cluster: Processes, id: number, runningMs: number = THROTTLE.runningMs): () => void {
   const signal = (name: NodeJS.Signals) => cluster.isRunning(id) && process.kill(cluster.pid(id), name);
   let timer: NodeJS.Timeout;
   const enter = (isStopped: boolean) => {
     signal(isStopped ? 'SIGSTOP' : 'SIGCONT');
-    timer = setTimeout(enter, isStopped ? THROTTLE.periodMs - THROTTLE.runningMs : THROTTLE.runningMs, !isStopped);
+    timer = setTimeout(enter, isStopped ? THROTTLE.periodMs - runningMs : runningMs, !isStopped);
   };
   enter(true);
   return () => {
