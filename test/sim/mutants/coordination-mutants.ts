@@ -72,7 +72,7 @@ export const coordinationMutants: readonly Mutant[] = [
     replace: `const writing = write();
       const [result, read] = await Promise.all([writing, readUniqueOf(client, key, value).catch(() => undefined)]);
       if (result === false) return 'taken';
-      if (read !== undefined) return read === null ? 'expired' : { unique: read };`,
+      if (read !== undefined) return read === null ? 'expired' : created(read);`,
     applications: true,
   },
   {
