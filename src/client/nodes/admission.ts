@@ -24,6 +24,8 @@ const RESPONSE_TIMES_NEEDED = 2 * SAFETY_FACTOR;
 const GROWTH_FACTOR_MAX = 2;
 /** Of the mean size of the requests in flight. It bounds how much of a full link tiny calls can take from them. */
 const TINY_SHARE = 1 / 16;
+/** The part of a connection that is reserved for new locks. Their holders need the rest for their work and releases. */
+const LOCK_SHARE = 1 / 2;
 /**
  * The time that a new lock must have left in an overload. No other call needs more, so new locks are rejected before
  * the work and the releases of those that are held, which would waste what they have cost so far.
@@ -77,14 +79,24 @@ export class Admission {
     return this.#backlog !== 'late' && bytesInFlight < UNCHECKED_BYTES_MAX && !this.#isOverloaded(nowMs);
   }
 
-  judge(call: WaitingCall, load: Load & Pick<Channel<Call>, 'requestsInFlight'>, nowMs: number): Verdict {
+  /** @param queuedLockBytes the size of all new locks in the queue */
+  judge(
+    call: WaitingCall,
+    load: Load & Pick<Channel<Call>, 'requestsInFlight'>,
+    queuedLockBytes: number,
+    nowMs: number,
+  ): Verdict {
     if (call.priority === 'urgent') return 'send';
     const { bytesInFlight, requestsInFlight } = load;
     const leftMs = call.deadlineMs - nowMs;
     if (this.rejects(leftMs, nowMs, call.priority)) {
       // While larger requests are what makes the responses late, rejecting a tiny one relieves nothing.
       const isTiny = this.#backlog !== 'none' && call.byteLength * requestsInFlight < TINY_SHARE * bytesInFlight;
-      return isTiny && SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs ? 'send' : 'reject';
+      // Nor are new locks the excess if they arrive too slowly to fill their share, and something else has held them up.
+      const shareMs = LOCK_SHARE * (this.#timeoutMs - leftMs);
+      const isWithinShare = call.priority === 'reserved' && this.#meter.estimateMs(queuedLockBytes) < shareMs;
+      const canFinish = SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs;
+      return (isTiny || isWithinShare) && canFinish ? 'send' : 'reject';
     }
     if (bytesInFlight === 0) return 'send';
     const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
@@ -99,7 +111,9 @@ export class Admission {
    * spike of other calls would make a few locks fail. Without the limit, a spike of locks would starve their releases.
    */
   mayMoveUp(call: WaitingCall, load: Load & Pick<Channel<Call>, 'priorityBytesInFlight'>, nowMs: number): boolean {
-    return 2 * load.priorityBytesInFlight < load.bytesInFlight && !this.rejects(call.deadlineMs - nowMs, nowMs);
+    return (
+      load.priorityBytesInFlight < LOCK_SHARE * load.bytesInFlight && !this.rejects(call.deadlineMs - nowMs, nowMs)
+    );
   }
 
   rejects(leftMs: number, nowMs: number, priority: Priority = 'ordinary'): boolean {

@@ -118,7 +118,7 @@ export class Dispatcher {
     let error: RaftkvError | undefined;
     const mayMoveUp = (call: Call) => this.#admissions[channel.name].mayMoveUp(call, channel, nowMs);
     for (let call = queue.next(mayMoveUp); call !== undefined; call = queue.next(mayMoveUp)) {
-      const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
+      const verdict = this.#admissions[channel.name].judge(call, channel, queue.reservedBytes, nowMs);
       if (verdict === 'reject') {
         error ??= this.#rejectionError(channel);
         this.#admissions[channel.name].recordRejection(channel, nowMs);

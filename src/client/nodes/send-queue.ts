@@ -11,6 +11,10 @@ export class SendQueue {
     return this.#urgent.first ?? this.#ordinary.first;
   }
 
+  get reservedBytes(): number {
+    return this.#reserved.bytes;
+  }
+
   /** Like `first`, but first makes the oldest reserved call urgent if no other is, and `mayMoveUp` agrees. */
   next(mayMoveUp: (call: Call) => boolean): Call | undefined {
     const call = this.#reserved.first;
@@ -41,16 +45,21 @@ export class SendQueue {
 /** Keeps one iterator, because a new one would have to skip all the entries that have been deleted. */
 class Fifo {
   first: Call | undefined;
+  bytes = 0;
   readonly #calls = new Set<Call>();
   readonly #iterator = this.#calls.values();
 
   add(call: Call): void {
+    if (this.#calls.has(call)) return;
     this.#calls.add(call);
+    this.bytes += call.byteLength;
     this.first ??= this.#iterator.next().value;
   }
 
   delete(call: Call): void {
-    if (this.first === undefined || !this.#calls.delete(call) || call !== this.first) return;
+    if (this.first === undefined || !this.#calls.delete(call)) return;
+    this.bytes -= call.byteLength;
+    if (call !== this.first) return;
     // An iterator that has reached the end would not see later entries.
     this.first = this.#calls.size > 0 ? this.#iterator.next().value : undefined;
   }

@@ -65,7 +65,17 @@ class Timeline {
       byteLength,
       priority: skipsQueue ? 'urgent' : 'ordinary',
     } as const;
-    return this.#admission.judge(call, { bytesInFlight, requestsInFlight: bytesInFlight / CALL_BYTES }, this.#nowMs);
+    return this.#admission.judge(call, { bytesInFlight, requestsInFlight: bytesInFlight / CALL_BYTES }, 0, this.#nowMs);
+  }
+
+  judgeNewLock(leftMs: number, queuedLocks: number): string {
+    const call = { deadlineMs: this.#nowMs + leftMs, byteLength: CALL_BYTES, priority: 'reserved' } as const;
+    return this.#admission.judge(
+      call,
+      { bytesInFlight: 0, requestsInFlight: 0 },
+      queuedLocks * CALL_BYTES,
+      this.#nowMs,
+    );
   }
 
   isClogged(leftMs: number, bytesInFlight: number): boolean {
@@ -167,6 +177,12 @@ describe('a call that is too late for an overload', () => {
   it("is rejected, however tiny, if the session's window is the limit", () => {
     expect(judgeSize(steady(), 5)).toBe('reject');
   });
+});
+
+describe('a new lock that an overload has held up', () => {
+  it('is sent if few others have arrived meanwhile', () => expect(overloaded().judgeNewLock(400, 3)).toBe('send'));
+  it('is rejected in a spike of locks', () => expect(overloaded().judgeNewLock(400, 30)).toBe('reject'));
+  it('is rejected if it could not finish', () => expect(overloaded().judgeNewLock(10, 3)).toBe('reject'));
 });
 
 it('a connection is clogged only if it is late, and has many requests that have all timed out', () => {
