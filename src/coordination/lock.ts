@@ -112,8 +112,13 @@ export async function takeLock(context: Context, key: string, request: LockReque
 async function takeAfterWaiters(context: Context, key: string, request: LockRequest): Promise<Attempt> {
   const { client, clock } = context;
   for (let ms = YIELD_MS.min; ms <= YIELD_MS.max; ms *= 2) {
-    const attempt = await takeLease(context, key, request, true);
-    if (attempt !== 'taken' || (await unlessAborted(client.getItem(key), request.signal)) !== null) return attempt;
+    const taking = takeLease(context, key, request, true);
+    // A read that comes a round trip later can miss one brief holder after another. A first attempt rarely needs any.
+    const pipelinedRead = ms === YIELD_MS.min ? null : client.getItem(key);
+    pipelinedRead?.catch(() => {});
+    const attempt = await taking;
+    if (attempt !== 'taken') return attempt;
+    if ((await unlessAborted(pipelinedRead ?? client.getItem(key), request.signal)) !== null) return 'taken';
     await pause(ms, request.signal, clock);
   }
   void discardTickets(client, key);
