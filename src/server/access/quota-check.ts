@@ -28,7 +28,10 @@ interface QuotaClient extends Writer {
   readonly transaction: { readonly isOpen: boolean; toRequest(): TransactionRequest };
 }
 
-/** Other connections may keep reserving the last free bytes, so a write waits for them only this often. */
+/**
+ * Other connections may keep reserving the free bytes without filling them, for example if they delete what they store.
+ * A write waits for them only this often, and then runs if it fits beside the stored items.
+ */
 const SYNCS_PER_WRITE_MAX = 3;
 
 /** An `mg` without flags, which is the only read that the log accepts at every cluster level. */
@@ -47,12 +50,13 @@ const NO_OP = new WriteCommand()
  * - Only a sync releases reservations. A write's own outcome could not: after a timeout it may still be applied, so a
  *   node that is cut off would hand out the same free space again and again.
  *
- * There are two exceptions:
+ * There are three exceptions:
  *
  * - After a rejection, a session's pipelined writes are out of order, so a `delete` among them frees nothing for the
  *   rest. Having the client resend them all instead would take quadratic time when none of them fits.
  * - A sync also releases what other connections have reserved but not fully proposed: the one write that is being split
  *   into parts, and at most one item-creating `mg` per connection. The quota can be exceeded by that much.
+ * - It can also be exceeded by one write per connection that has waited for `SYNCS_PER_WRITE_MAX`.
  */
 export class QuotaCheck {
   /** Whether the last request has reserved anything. */
@@ -63,7 +67,7 @@ export class QuotaCheck {
   readonly #quotas: Quotas;
   readonly #onSynced: () => void;
   #sync: 'none' | 'pending' | 'done' | FailedSync = 'none';
-  /** How many syncs the current request has waited for. */
+  /** How many syncs the current request has waited for, not counting those that could release nothing. */
   #syncCount = 0;
   #receivedBytes = 0;
   /** How much input had arrived when the last sync started. */
@@ -129,7 +133,8 @@ export class QuotaCheck {
   }
 
   #decide(growths: readonly Growth[]): Decision {
-    const blocked = growths.find(isBlocked);
+    const hasWaitedEnough = this.#sync === 'done' && this.#syncCount >= SYNCS_PER_WRITE_MAX;
+    const blocked = growths.find(hasWaitedEnough ? isTooLarge : isBlocked);
     if (blocked !== undefined) return this.#syncOrReject(blocked, growths);
     for (const growth of growths) {
       const { quota } = growth;
@@ -143,9 +148,7 @@ export class QuotaCheck {
 
   #syncOrReject(blocked: Growth, growths: readonly Growth[]): Decision {
     if (typeof this.#sync === 'object') return this.#sync;
-    const hasWaitedEnough = this.#syncCount >= SYNCS_PER_WRITE_MAX && blocked.quota.isCounted;
-    const isFinal = this.#sync === 'done' && (freeBytesAfter(blocked) < 0 || hasWaitedEnough);
-    if (isFinal) return blocked.quota;
+    if (this.#sync === 'done' && isTooLarge(blocked)) return blocked.quota;
     this.#startSync(growths);
     return 'mustWait';
   }
@@ -153,7 +156,7 @@ export class QuotaCheck {
   #startSync(growths: readonly Growth[]): void {
     const admitted = growths.map(({ quota }) => [quota, quota.admittedBytes] as const);
     this.#sync = 'pending';
-    this.#syncCount++;
+    if (growths.every(({ quota }) => quota.isCounted)) this.#syncCount++;
     this.#syncedBytes = this.#receivedBytes;
     this.#client.replica.propose(NO_OP, {
       onWriteResult: () => {
@@ -176,6 +179,10 @@ function growthsOf(quotas: readonly Quota[], bytes: number): Growth[] {
 
 function freeBytesAfter({ quota, bytes, uncertainFreedBytes }: Growth): number {
   return quota.bytesMax - quota.bytes - bytes + uncertainFreedBytes;
+}
+
+function isTooLarge(growth: Growth): boolean {
+  return growth.quota.isEnforced && freeBytesAfter(growth) < 0;
 }
 
 function isBlocked(growth: Growth): boolean {

@@ -257,10 +257,25 @@ describe('a quota', () => {
     expect(replica.machine.storeBytes).toBeLessThanOrEqual(5000);
   });
 
+  it('is not exceeded by many connections that fill it together', async () => {
+    const { send, replica } = await serve({ 'b:': 5000 });
+    await Promise.all(Array.from({ length: 30 }, (_, client) => send(repeat(10, (i) => set(`b:${client}:${i}`)))));
+    expect(replica.machine.storeBytes).toBeLessThanOrEqual(5000);
+    expect(replica.machine.items).toBe(24);
+  });
+
   it('rejects no write that fits after the writes before it', async () => {
     const { send } = await serve({ 'b:': ITEM_BYTES });
     const replies = await send(repeat(10, (i) => `${set(`b:${i}`)}${set(`b:${i}`)}delete b:${i}\r\n`));
     expect(replies).toBe('STORED\r\nSTORED\r\nDELETED\r\n'.repeat(10));
+  });
+
+  it('rejects no write that fits while other connections keep reserving the free space', async () => {
+    const { send, replica } = await serve({ 'b:': 4 * ITEM_BYTES });
+    const churn = (key: string) => send(`${set(key)}delete ${key}\r\n`.repeat(200));
+    const replies = await Promise.all(['b:1', 'b:2', 'b:3'].map(churn));
+    expect(new Set(replies.join('').trim().split('\r\n'))).toEqual(new Set(['STORED', 'DELETED']));
+    expect(replica.machine.items).toBe(0);
   });
 
   it('rejects no write because the node has yet to apply a delete, even right after a rejection', async () => {
