@@ -138,9 +138,11 @@ export class Cluster {
     return this.nodes.find(({ running }) => running?.replica.core.role === 'leader');
   }
 
+  /** A node that has joined late has no vote at first, and until then the cluster survives no failure. */
   get isReady(): boolean {
     const level = Math.min(...this.nodes.map(({ binary }) => binary.highestSupportedLevel()));
-    return this.nodes.every(({ running }) => running?.replica.status().level === level);
+    const statuses = this.nodes.map(({ running }) => running?.replica.status());
+    return statuses.every((status) => status?.level === level && status.memberChange === '');
   }
 
   /** The stored items on the node that has applied the most. That may be stale while a node is down. */
