@@ -217,8 +217,8 @@ export class Application {
     if (mayFailWith.includes(code) || isExcused?.(code)) return true;
     if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
-    // "A write's response is lost, and its session has ended."
-    const isLostResponse = code === 'OUTCOME_UNKNOWN' || message.includes('could not be confirmed');
+    // "A write's response is lost, and its session has ended." The calls that depend on that write fail with it.
+    const isLostResponse = code === 'OUTCOME_UNKNOWN' || /could not be confirmed|an earlier save/.test(message);
     if (isLostResponse && this.mayLoseSession && !this.isCalmSince(sinceMs)) return true;
     // During these faults a write may have no session, or be refused after an attempt whose response was lost.
     const lastRequestMs = Math.max(sinceMs, this.nowMs - this.timeoutMs);
