@@ -51,6 +51,8 @@ export const fleetSchema = z.strictObject({
   members: z.array(memberSchema),
   /** Tickets that have no owner, as after a crash. Only saved fleets have them. */
   abandonedTickets: z.int().optional(),
+  /** The release that runs in place of the candidate. Only baselines have one. */
+  standIn: z.enum(STABLE_RELEASES).optional(),
 });
 
 export type Fleet = z.infer<typeof fleetSchema>;

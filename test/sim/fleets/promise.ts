@@ -75,7 +75,7 @@ export function partiesOf(fleet: Fleet): Party[] {
     .map((member) => partyOf([member], false));
 }
 
-/** The fleets without queues that show what `party` had before. If it starves in one of them, it is owed nothing. */
+/** The fleets of older releases that show what `party` had before. If it starves in one of them, it is owed nothing. */
 export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Fleet[] {
   const before = beforeUpgrade(fleet);
   const own = fleet.members[index] as Member;
@@ -89,7 +89,8 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
       return member.kind === 'waiting add' ? member : (before.members[i] as Member);
     }),
   });
-  return [before, movedBy(0.8), movedBy(0.9)];
+  // The manual warns that this happens more readily beside a queue, so the candidate must only not make it worse.
+  return [before, movedBy(0.8), movedBy(0.9), { ...fleet, standIn: STABLE_RELEASES.at(-1) }];
 }
 
 /** The same fleet when nothing could queue yet. */

@@ -36,14 +36,17 @@ const ROLLBACK_WINDOW_MS = 86_400_000;
 /** `paths` are the bundles of `CLIENT_RELEASES`, and then of `NODE_RELEASES`. */
 export function loadFleets(paths: readonly string[], onTrace: ((line: string) => void) | null = null) {
   const load = createRequire(import.meta.url);
-  const builds: Builds = {
-    library: (release) => load(paths[CLIENT_RELEASES.indexOf(release)] ?? ''),
-    binary: (release) => load(paths[CLIENT_RELEASES.length + NODE_RELEASES.indexOf(release)] ?? ''),
+  const buildsOf = ({ standIn }: Fleet): Builds => {
+    const resolve = (release: Release) => (release === CANDIDATE ? (standIn ?? release) : release);
+    return {
+      library: (release) => load(paths[CLIENT_RELEASES.indexOf(resolve(release))] ?? ''),
+      binary: (release) => load(paths[CLIENT_RELEASES.length + NODE_RELEASES.indexOf(resolve(release))] ?? ''),
+    };
   };
 
   function run(fleet: Fleet, parties: readonly Party[], trace = onTrace) {
     const world = new World(null);
-    const end = withSimulatedPlatform(world, () => new FleetRun(world, fleet, builds, trace).execute(parties));
+    const end = withSimulatedPlatform(world, () => new FleetRun(world, fleet, buildsOf(fleet), trace).execute(parties));
     return { end, violation: world.violation };
   }
 
@@ -67,9 +70,11 @@ export function loadFleets(paths: readonly string[], onTrace: ((line: string) =>
   return { runFleet, runSeed: (seed: number) => runFleet(fleetOf(seed)) };
 }
 
+type Release = (typeof CLIENT_RELEASES)[number];
+
 interface Builds {
-  library(release: (typeof CLIENT_RELEASES)[number]): Library;
-  binary(release: (typeof NODE_RELEASES)[number]): Binary;
+  library(release: Release): Library;
+  binary(release: Release): Binary;
 }
 
 class FleetRun {
