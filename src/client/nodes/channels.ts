@@ -14,6 +14,7 @@ interface ChannelEvents<Call> {
   onReply(channel: Channel<Call>, request: Call | ControlRequest, reply: Reply): void;
   /** Whether the response continues after this line. `onReply` receives the whole response. */
   hasMoreLines(request: Call | ControlRequest, line: string): boolean;
+  mayStillBeSending(channel: Channel<Call>): boolean;
   /** A response has timed out. The connection stays open, because it may still arrive. */
   onTimeout(channel: Channel<Call>, reason: string): void;
   /** The current node has failed a health check. */
@@ -132,6 +133,7 @@ export class Channels<Call> {
         channel.countResponse();
         events.onReply(channel, request, whole);
       },
+      mayStillBeSending: () => events.mayStillBeSending(channel),
       onTimeout: (reason) => events.onTimeout(channel, reason),
       onClosed: (info) => {
         this.#connections.delete(connection);

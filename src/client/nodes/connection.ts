@@ -100,6 +100,8 @@ export interface ConnectionEvents<Request> {
   readonly waitsForDisk?: boolean;
   /** Whether the name of a cluster with this id is worth a round trip, if the node has not sent it. */
   needsClusterName?(clusterId: string): boolean;
+  /** Whether the link has lately been so slow that the oldest request may not have reached the node yet. */
+  mayStillBeSending?(): boolean;
   /** The node has answered the greeting. */
   onReady(cluster: ClusterIdentity): void;
   /** `clusterNotice` has changed since `onReady`. */
@@ -216,6 +218,10 @@ export class Connection<Request> {
   /** Whether the connection was idle until the request that it is waiting for, so a NAT may have forgotten it. */
   get mayBeDropped(): boolean {
     return this.#mayBeDropped;
+  }
+
+  get mayStillBeSending(): boolean {
+    return this.#events.mayStillBeSending?.() ?? false;
   }
 
   /** When the latest response arrived. */

@@ -134,6 +134,7 @@ class FailoverSender implements GracefulSender {
         this.#leaveSlowNode();
       },
       hasMoreLines: (request, line) => typeof request !== 'string' && request.hasMoreLines(line),
+      mayStillBeSending: (channel) => this.#mayStillBeSending(channel),
       onTimeout: (channel, reason) => this.#handleNodeTimeout(channel, reason),
       onNodeFailed: (channel, reason) => this.#handleNodeFailed(channel, reason),
       onNodeSlow: () => this.#leaveSlowNode(),

@@ -14,7 +14,8 @@
  * - A paused application sends no probes, and reads the slow node's sockets between any two of them.
  *
  * A NAT or firewall may also drop an idle connection silently. So if the node answers a probe, while a connection that
- * was idle stays silent for another probe delay, the client reconnects to the same node.
+ * was idle stays silent for another probe delay, the client reconnects to the same node. On a slow link, it first
+ * allows for the time that the request needs (`send-time.ts`).
  */
 import { type ClientSettings, type Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
@@ -39,7 +40,7 @@ const COMPARISON_MS_MAX = 10_000;
 /** After a comparison, the client waits this many times as long as it took to connect, which grows in an overload. */
 const PAUSE_PER_HANDSHAKE = 40;
 
-type SilentConnection = Pick<Connection<never>, 'mayBeDropped' | 'isInTlsHandshake'>;
+type SilentConnection = Pick<Connection<never>, 'mayBeDropped' | 'mayStillBeSending' | 'isInTlsHandshake'>;
 
 interface NodeHealth {
   readonly silentConnections: Set<SilentConnection>;
@@ -129,8 +130,10 @@ export class HealthCheck {
     const endRound = (hasAnswered: boolean) => {
       round.stop();
       round.after(this.#probeDelayMs, () => {
-        if (hasAnswered && [...silentConnections].some((each) => each.mayBeDropped)) this.#fail(suspect, suspect);
-        else this.#probeSilentNode(suspect, round);
+        const dropped = [...silentConnections].filter((each) => hasAnswered && each.mayBeDropped);
+        if (dropped.length === 0) this.#probeSilentNode(suspect, round);
+        else if (dropped.every((each) => each.mayStillBeSending)) endRound(true);
+        else this.#fail(suspect, suspect);
       });
     };
     this.#connectAndProbe(suspect, round, {

@@ -16,7 +16,7 @@ const NODE_TIMEOUTS_MAX = 4;
 
 export class SendTime {
   readonly #nodeTimeoutMs: number;
-  /** The latest silence on a busy link that came close to the node timeout, or exceeded it. */
+  /** The latest silence on a busy link that came close to the node timeout or exceeded it, or else the longest. */
   #longSilenceMs = 0;
   /** The fastest rate observed since that silence. The link is at least this fast. */
   #msPerByte = 0;
@@ -27,7 +27,8 @@ export class SendTime {
 
   /** Call for each response. `responseMs` is infinite if the time of its request is unknown. */
   record(requestBytes: number, bytesInFlight: number, silenceMs: number, responseMs: number): void {
-    if (bytesInFlight >= BUSY_LINK_BYTES_MIN && SAFETY_FACTOR * silenceMs > this.#nodeTimeoutMs) {
+    const isLong = silenceMs > Math.min(this.#longSilenceMs, this.#nodeTimeoutMs / SAFETY_FACTOR);
+    if (bytesInFlight >= BUSY_LINK_BYTES_MIN && isLong) {
       this.#longSilenceMs = silenceMs;
       this.#msPerByte = silenceMs / requestBytes;
     } else {

@@ -46,6 +46,19 @@ it('stays with its node if large writes have been getting slower', async () => {
   for (const ms of [2_000, 3_500, 5_000]) expect(await failoversDuring(LARGE_BYTES, ms)).toBe(0);
 });
 
+it.each([
+  ['once if it takes as long as the last one', 800, 1],
+  ['again if it takes much longer than the last one', 2_500, 2],
+])('after a pause, sends a write %s', async (_, ms, attempts) => {
+  const { nodes, run, failoversDuring } = await createSlowNetwork();
+  await failoversDuring(4_000, 800);
+  await run(10_000);
+  const countAttempts = () => nodes[0].requests.filter((request) => request.includes('touch')).length;
+  const before = countAttempts();
+  await failoversDuring(4_000, ms);
+  expect(countAttempts() - before).toBe(attempts);
+});
+
 it('gives a small write no more time after a slow large one', async () => {
   const { failoversDuring } = await createSlowNetwork();
   await failoversDuring(LARGE_BYTES, 2_500);
