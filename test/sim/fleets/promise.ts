@@ -29,8 +29,7 @@ export function waitMsMaxOf(fleet: Fleet): number {
 /** Each waiting client is a party. Clients that poll are one together, because nothing decides which of them wins. */
 export function partiesOf(fleet: Fleet): Party[] {
   const { members } = fleet;
-  const staysUpgraded = fleet.upgradeAtMs !== null && fleet.rollbackAfterMs === undefined;
-  const nodes = staysUpgraded ? fleet.nodes.map(() => CANDIDATE) : fleet.nodes;
+  const nodes = finalNodesOf(fleet);
   const isUpgraded = nodes.every(isStable);
   const partyOf = (some: readonly Member[], isUnconditional: boolean) => ({
     indexes: some.map((member) => members.indexOf(member)),
@@ -80,6 +79,9 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
   const before = beforeUpgrade(fleet);
   const own = fleet.members[index] as Member;
   const isSkipped = fleet.members.some((other) => takesTickets(other) && other.roundTripMs < own.roundTripMs);
+  // Where the manual warns that older code is unfair, the candidate must only not make that worse.
+  const withLastRelease = { ...fleet, standIn: STABLE_RELEASES.at(-1) };
+  if (finalNodesOf(fleet).includes(QUEUE_RELEASE) && fleet.members.some(takesTickets)) return [before, withLastRelease];
   if (!takesTickets(own) || !isSkipped) return [before];
   // Whether a nearer older client skips it every time depends on how their cycles line up, so one distance is no proof.
   const movedBy = (factor: number) => ({
@@ -89,8 +91,7 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
       return member.kind === 'waiting add' ? member : (before.members[i] as Member);
     }),
   });
-  // The manual warns that this happens more readily beside a queue, so the candidate must only not make it worse.
-  return [before, movedBy(0.8), movedBy(0.9), { ...fleet, standIn: STABLE_RELEASES.at(-1) }];
+  return [before, movedBy(0.8), movedBy(0.9), withLastRelease];
 }
 
 /** The same fleet when nothing could queue yet. */
@@ -107,6 +108,10 @@ function beforeUpgrade(fleet: Fleet): Fleet {
     rollbackAfterMs: undefined,
     members,
   };
+}
+
+function finalNodesOf({ nodes, upgradeAtMs, rollbackAfterMs }: Fleet): Fleet['nodes'] {
+  return upgradeAtMs !== null && rollbackAfterMs === undefined ? nodes.map(() => CANDIDATE) : nodes;
 }
 
 const releaseOf = (member: Member) => (member.kind === 'library' ? member.release : null);
