@@ -30,7 +30,7 @@ interface QuotaClient extends Writer {
 
 /**
  * Other connections may keep reserving the free bytes without filling them, for example if they delete what they store.
- * A write waits for them only this often, and then runs if it fits beside the stored items.
+ * A write waits for them only this often, and then may reserve those bytes a second time.
  */
 const SYNCS_PER_WRITE_MAX = 3;
 
@@ -56,7 +56,7 @@ const NO_OP = new WriteCommand()
  *   rest. Having the client resend them all instead would take quadratic time when none of them fits.
  * - A sync also releases what other connections have reserved but not fully proposed: the one write that is being split
  *   into parts, and at most one item-creating `mg` per connection. The quota can be exceeded by that much.
- * - It can also be exceeded by one write per connection that has waited for `SYNCS_PER_WRITE_MAX`.
+ * - It can also be exceeded by as much as was free, through writes that have waited for `SYNCS_PER_WRITE_MAX`.
  */
 export class QuotaCheck {
   /** Whether the last request has reserved anything. */
@@ -132,9 +132,12 @@ export class QuotaCheck {
     return this.mustFail ? 'conflict' : this.#quotas.recordExceeded(verdict, this.#client);
   }
 
+  get #hasWaitedEnough(): boolean {
+    return this.#sync === 'done' && this.#syncCount >= SYNCS_PER_WRITE_MAX;
+  }
+
   #decide(growths: readonly Growth[]): Decision {
-    const hasWaitedEnough = this.#sync === 'done' && this.#syncCount >= SYNCS_PER_WRITE_MAX;
-    const blocked = growths.find(hasWaitedEnough ? isTooLarge : isBlocked);
+    const blocked = growths.find(this.#hasWaitedEnough ? exceedsSecondReservation : isBlocked);
     if (blocked !== undefined) return this.#syncOrReject(blocked, growths);
     for (const growth of growths) {
       const { quota } = growth;
@@ -148,7 +151,7 @@ export class QuotaCheck {
 
   #syncOrReject(blocked: Growth, growths: readonly Growth[]): Decision {
     if (typeof this.#sync === 'object') return this.#sync;
-    if (this.#sync === 'done' && isTooLarge(blocked)) return blocked.quota;
+    if (this.#hasWaitedEnough || (this.#sync === 'done' && freeBytesAfter(blocked) < 0)) return blocked.quota;
     this.#startSync(growths);
     return 'mustWait';
   }
@@ -181,8 +184,9 @@ function freeBytesAfter({ quota, bytes, uncertainFreedBytes }: Growth): number {
   return quota.bytesMax - quota.bytes - bytes + uncertainFreedBytes;
 }
 
-function isTooLarge(growth: Growth): boolean {
-  return growth.quota.isEnforced && freeBytesAfter(growth) < 0;
+function exceedsSecondReservation(growth: Growth): boolean {
+  const { bytesMax, bytes, reservedBytes } = growth.quota;
+  return isBlocked(growth) && freeBytesAfter(growth) < Math.max(0, reservedBytes - (bytesMax - bytes));
 }
 
 function isBlocked(growth: Growth): boolean {

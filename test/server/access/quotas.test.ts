@@ -264,6 +264,20 @@ describe('a quota', () => {
     expect(replica.machine.items).toBe(24);
   });
 
+  it('is at most doubled by many connections that have waited for the same free space', async () => {
+    const { send, replica } = await serve({ 'b:': 1_000 });
+    const fill = (key: string) => set(key, 'x'.repeat(200));
+    replica.hold = true;
+    const churn = send(`${fill('b:x')}delete b:x\r\n`.repeat(100));
+    // Two sets, two deletes and a sync.
+    await until(() => replica.pendingWrites === 5);
+    const fills = Array.from({ length: 30 }, (_, i) => send(fill(`b:${i}`)));
+    await until(() => replica.pendingWrites === 35);
+    replica.release();
+    await Promise.all([churn, ...fills]);
+    expect(replica.machine.storeBytes).toBeLessThanOrEqual(2_000);
+  });
+
   it('rejects no write that fits after the writes before it', async () => {
     const { send } = await serve({ 'b:': ITEM_BYTES });
     const replies = await send(repeat(10, (i) => `${set(`b:${i}`)}${set(`b:${i}`)}delete b:${i}\r\n`));
