@@ -5,6 +5,7 @@ import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
+import { Op } from '../../src/kv/operations/operations.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
@@ -22,7 +23,7 @@ async function newNode(replica: FakeReplica, limits: Parameters<typeof serveStor
   let isFrozen = false;
   let freezeAt: string | null = null;
   let lostReplies: RegExp | null = null;
-  const relay = createServer((client) => {
+  const relay = createServer({ noDelay: true }, (client) => {
     const link = { client, server: connect(port, '127.0.0.1'), held: [] as Buffer[] };
     links.add(link);
     for (const socket of [client, link.server]) socket.on('error', () => {});
@@ -318,6 +319,33 @@ describe('a session', () => {
     expect(await client.get('a')).toBe('699');
   });
 
+  it('does not hold up writes for the first transaction on a connection', async () => {
+    const { nodes, client } = await newCluster(createManualClock().clock);
+    await client.set('a', 'first');
+    nodes[0].freeze();
+    const transaction = client.transact(async (tx) => [tx.set('b', '1'), tx.set('c', '1')]);
+    await nodes[0].received('commit');
+    const write = client.set('a', 'second');
+    await nodes[0].received('second');
+    nodes[0].thaw();
+    await Promise.all([transaction, write]);
+    expect(await Promise.all(['a', 'b', 'c'].map((key) => client.get(key)))).toEqual(['second', '1', '1']);
+  });
+
+  it('probes again after a failed `begin`, whatever level the node reports', async () => {
+    const { replica, nodes, client } = await newCluster(createManualClock().clock);
+    replica.mayPropose = (op) => op !== Op.transaction;
+    // With full disks, a connection's first `begin` waits for a read.
+    vi.spyOn(replica, 'read').mockImplementationOnce((read) => queueMicrotask(() => read.onReadFailed('noQuorum')));
+    await client.set('a', 'first');
+    nodes[0].freeze();
+    const transaction = client.transact(async (tx) => [tx.set('b', '1'), tx.set('c', '1')]);
+    await nodes[0].received('first\r\nbegin');
+    expect(nodes[0].sent()).not.toContain('set b');
+    nodes[0].thaw();
+    await transaction;
+  });
+
   it('starts once the cluster supports sessions', async () => {
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     const { nodes, client } = await newCluster(createManualClock().clock, replica);
@@ -335,10 +363,10 @@ describe('a session', () => {
     nodes[0].freeze();
     const frozen = Promise.all([client.set('a', 'second'), client.incr('n')]);
     await nodes[0].received('ma n');
-    const mayPropose = vi.fn(() => false);
-    replica.mayPropose = mayPropose;
+    replica.mayPropose = () => false;
     time.advance(3_000);
-    await time.advanceUntil(() => mayPropose.mock.calls.length > 0, 5_000);
+    // The client repeats the request only after a refusal.
+    await time.advanceUntil(() => /session .*session /s.test(nodes[1].sent()), 5_000);
     replica.mayPropose = () => true;
     expect(await time.settle(frozen, 5_000)).toEqual([undefined, 1n]);
     await client.set('a', 'third');

@@ -1,9 +1,9 @@
 /**
- * Prepares the write channel for calls: probes for transaction support if a transaction is waiting, and then opens or
- * resumes the session. No call may be pipelined after these requests, because a server without transactions or
- * sessions would execute it.
+ * Prepares the write channel for calls: probes for transaction support, and opens or resumes the session. No call may
+ * be pipelined after these requests, because a server without transactions or sessions would execute it.
  */
 import { type Clock, defer } from '../../base/clock.ts';
+import { PIPELINING_LEVEL } from '../../base/versions.ts';
 import { SESSIONS_NOT_READY } from '../../memcached/reply-texts.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
@@ -51,6 +51,7 @@ export class Handshake {
       channel.enter('probing');
       channel.sendControl('begin');
     } else {
+      this.#probeInAdvance(channel);
       this.#requestSession(channel);
     }
   }
@@ -65,6 +66,10 @@ export class Handshake {
   }
 
   handleProbeReply(channel: Channel<Call>, line: string): HandshakeResult {
+    if (channel.state !== 'probing') {
+      channel.hasTransactions = line === 'OK';
+      return { kind: 'in-progress' };
+    }
     const reason = `${describeReply(line)} to the \`begin\` of a transaction`;
     const transactions = this.#unsettledTransactions();
     if (line === 'OK') {
@@ -91,6 +96,16 @@ export class Handshake {
     // such a refusal applies only to the writes that are waiting now.
     if (line === SESSIONS_NOT_READY || isDenial(line)) defer(() => (channel.sessionRetryAtMs = 0));
     return this.#complete(channel, session, Number(last));
+  }
+
+  /**
+   * This costs no round trip, while a later probe would hold up all writes until those in flight have been answered.
+   * The level alone is no proof: while disks are full, a connection's first `begin` can fail like a read.
+   */
+  #probeInAdvance(channel: Channel<Call>): void {
+    if (channel.hasTransactions || (channel.connection.clusterNotice?.level ?? 0) < PIPELINING_LEVEL) return;
+    channel.sendControl('begin');
+    channel.sendControl('abort');
   }
 
   /** Resumes the session, or requests a new one if there is none. */
