@@ -336,7 +336,7 @@ describe('a session', () => {
     const { replica, nodes, client } = await newCluster(createManualClock().clock);
     replica.mayPropose = (op) => op !== Op.transaction;
     // With full disks, a connection's first `begin` waits for a read.
-    vi.spyOn(replica, 'read').mockImplementationOnce((read) => queueMicrotask(() => read.onReadFailed('noQuorum')));
+    vi.spyOn(replica, 'read').mockImplementationOnce((read) => queueMicrotask(() => read.onReadFailed('timeout')));
     await client.set('a', 'first');
     nodes[0].freeze();
     const transaction = client.transact(async (tx) => [tx.set('b', '1'), tx.set('c', '1')]);
