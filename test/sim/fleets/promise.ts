@@ -12,6 +12,8 @@ const OLDEST_RELEASE = '0.3.0';
 const OLDEST_SKIP_MS = 100;
 /** A write on a cluster without distances. */
 const COMMIT_MS = 5;
+/** Older code may starve a client under only some schedules, so one run in which it does not is no proof. */
+const BASELINE_SCHEDULES = 8;
 
 /** Members that must keep getting turns between them. */
 export interface Party {
@@ -80,8 +82,14 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
   const own = fleet.members[index] as Member;
   const isSkipped = fleet.members.some((other) => takesTickets(other) && other.roundTripMs < own.roundTripMs);
   // Where the manual warns that older code is unfair, the candidate must only not make that worse.
-  const withLastRelease = { ...fleet, standIn: STABLE_RELEASES.at(-1) };
-  if (finalNodesOf(fleet).includes(QUEUE_RELEASE) && fleet.members.some(takesTickets)) return [before, withLastRelease];
+  const standIn = STABLE_RELEASES.at(-1);
+  const withLastRelease = Array.from({ length: BASELINE_SCHEDULES }, (_, i) => ({
+    ...fleet,
+    standIn,
+    seed: fleet.seed + i,
+  }));
+  if (finalNodesOf(fleet).includes(QUEUE_RELEASE) && fleet.members.some(takesTickets))
+    return [before, ...withLastRelease];
   if (!takesTickets(own) || !isSkipped) return [before];
   // Whether a nearer older client skips it every time depends on how their cycles line up, so one distance is no proof.
   const movedBy = (factor: number) => ({
@@ -91,7 +99,7 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
       return member.kind === 'waiting add' ? member : (before.members[i] as Member);
     }),
   });
-  return [before, movedBy(0.8), movedBy(0.9), withLastRelease];
+  return [before, movedBy(0.8), movedBy(0.9), ...withLastRelease];
 }
 
 /** The same fleet when nothing could queue yet. */
