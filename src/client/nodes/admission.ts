@@ -92,7 +92,7 @@ export class Admission {
     if (this.rejects(leftMs, nowMs, call.priority)) {
       // While larger requests are what makes the responses late, rejecting a tiny one relieves nothing.
       const isTiny = this.#backlog !== 'none' && call.byteLength * requestsInFlight < TINY_SHARE * bytesInFlight;
-      // Nor are new locks the excess if they arrive too slowly to fill their share, and something else has held them up.
+      // New locks that arrive too slowly to fill their share are not the excess: something else has held them up.
       const shareMs = LOCK_SHARE * (this.#timeoutMs - leftMs);
       const isWithinShare = call.priority === 'reserved' && this.#meter.estimateMs(queuedLockBytes) < shareMs;
       const canFinish = SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs;
