@@ -21,6 +21,11 @@ export interface ClusterConfig {
    * none are allowed.
    */
   readonly httpOrigins?: readonly string[];
+  /**
+   * The HTTP ports that `raftkv init` or `raftkv spawn` added by default. A node with one of these as its `httpPort`,
+   * and no `httpListenHost`, exposes it no further than its client port, and serves without HTTP if it is taken.
+   */
+  readonly optionalHttpPorts?: readonly number[];
   /** Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. Default: true. */
   readonly flushEnabled?: boolean;
   /** Enables TLS on the node's ports. The files are reloaded when they change. */

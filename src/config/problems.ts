@@ -3,11 +3,13 @@ import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
 import { didYouMean, previewValue } from '../base/errors.ts';
+import { nodesText } from '../base/format.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
 import { isSamePath } from '../base/user-input.ts';
-import { type Config, listenHost } from './schema.ts';
+import { hasOptionalHttpPort, httpListenHost } from './http-port.ts';
+import { type Config, listenHost, type NodeConfig } from './schema.ts';
 
 /** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */
 
@@ -97,7 +99,7 @@ const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPor
 
 /** @param config a configuration whose fields are each valid on their own */
 export function crossFieldProblems(config: Config): Problem[] {
-  const problems = [...nodeProblems(config.nodes), ...tunableProblems(config)];
+  const problems = [...nodeProblems(config), ...tunableProblems(config)];
   if (config.permissionsFile !== undefined && config.authFile === undefined) {
     problems.push({ path: ['permissionsFile'], message: 'requires authFile, which has the passwords of its users' });
   }
@@ -155,16 +157,18 @@ function hostWarnings(nodes: Config['nodes']): string[] {
  * Warns when one security setting is undermined by another. Using none at all is a documented choice, and gets no
  * warning.
  */
-function securityWarnings({ nodes, authFile, tls }: Config): string[] {
+function securityWarnings(config: Config): string[] {
+  const { nodes, authFile, tls } = config;
   const isPlain = (port: 'clients' | 'admin' | 'peers') => (tls?.[port] ?? 'plain') === 'plain';
   if (authFile === undefined) {
-    if (tls === undefined || tls.admin === 'mutual') return [];
+    const warnings = [...openPortWarnings(config, 'http'), ...openPortWarnings(config, 'admin')];
+    if (tls === undefined || tls.admin === 'mutual') return warnings;
     return [
+      ...warnings,
       `tls.admin: ${tls.admin} without an authFile: anyone who can reach an admin port can read all data and change the members`,
     ];
   }
-  const isExposed = (port: 'client' | 'admin' | 'http') =>
-    nodes.some((node) => node[`${port}Port`] !== undefined && !isLoopback(listenHost(node, port)));
+  const isExposed = (port: DataPort) => nodes.some((node) => isOnNetwork(config, node, port));
   const ports: string[] = [];
   if (isPlain('clients') && (isExposed('client') || isExposed('http'))) ports.push('clients');
   if (isPlain('admin') && isExposed('admin')) ports.push('admin');
@@ -177,18 +181,37 @@ function securityWarnings({ nodes, authFile, tls }: Config): string[] {
   return [`authFile: without tls for ${ports.join(', ')}: ${consequences.join(', and ')}`];
 }
 
-function nodeProblems(nodes: Config['nodes']): Problem[] {
+type DataPort = 'client' | 'admin' | 'http';
+
+function isOnNetwork(config: Config, node: NodeConfig, port: DataPort): boolean {
+  const host = port === 'http' ? httpListenHost(config, node) : listenHost(node, port);
+  return node[`${port}Port`] !== undefined && !isLoopback(host);
+}
+
+/** For a cluster without passwords. A client port on loopback shows that the data is not meant for the network. */
+function openPortWarnings(config: Config, port: 'admin' | 'http'): string[] {
+  if (config.tls?.[port === 'http' ? 'clients' : 'admin'] === 'mutual') return [];
+  const open = config.nodes.filter((node) => !isOnNetwork(config, node, 'client') && isOnNetwork(config, node, port));
+  if (open.length === 0) return [];
+  const access = port === 'http' ? 'read and change all data' : 'read all data and change the members';
+  return [
+    `${port}Port: the network can ${access} without a password, although clientPort is on loopback; ` +
+      `set "${port}ListenHost": "127.0.0.1" on ${nodesText(open.map(({ id }) => id))}, or add an authFile`,
+  ];
+}
+
+function nodeProblems(config: Config): Problem[] {
   const problems: Problem[] = [];
   const fieldOfId = new Map<number, string>();
   const fieldOfAddress = new Map<string, string>();
-  nodes.forEach((node, i) => {
+  config.nodes.forEach((node, i) => {
     const { id, host } = node;
     const firstUse = fieldOfId.get(id);
     if (firstUse === undefined) fieldOfId.set(id, `nodes[${i}].id`);
     else problems.push({ path: ['nodes', i, 'id'], message: `is ${id}, the same as ${firstUse}` });
     for (const kind of PORT_KINDS) {
       const port = node[kind];
-      if (port === undefined) continue;
+      if (port === undefined || (kind === 'httpPort' && hasOptionalHttpPort(config, node))) continue;
       const address = `${canonicalHost(host)}:${port}`;
       const usedBy = fieldOfAddress.get(address);
       if (usedBy === undefined) fieldOfAddress.set(address, `nodes[${i}].${kind}`);

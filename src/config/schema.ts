@@ -240,6 +240,11 @@ export const configSchema = z.strictObject(
      * none are allowed.
      */
     httpOrigins: z.optional(z.array(originSchema(), { error: 'must be a list of origins' })),
+    /**
+     * The HTTP ports that `raftkv init` or `raftkv spawn` added by default. A node with one of these as its `httpPort`,
+     * and no `httpListenHost`, exposes it no further than its client port, and serves without HTTP if it is taken.
+     */
+    optionalHttpPorts: z.optional(z.array(port(), { error: 'must be a list of port numbers' })),
     /** Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. */
     flushEnabled: z._default(z.boolean({ error: 'must be true or false' }), true),
     /** Enables TLS on the node's ports. The files are reloaded when they change. */

@@ -22,6 +22,7 @@ export function fatalMessage(error: unknown): FatalMessage {
 export interface ReportedNodeState {
   /** Whether all ports are open. The `serving` message may arrive before `listening`. */
   readonly isListening: boolean;
+  readonly skipsHttpPort: boolean;
   readonly isServing: boolean;
   readonly isRemoved: boolean;
   /** The leader's node id, or 0 if the node knows of no leader. */
@@ -33,7 +34,7 @@ export interface ReportedNodeState {
 }
 
 export const INITIAL_NODE_STATE: ReportedNodeState = {
-  ...{ isListening: false, isServing: false, isRemoved: false },
+  ...{ isListening: false, skipsHttpPort: false, isServing: false, isRemoved: false },
   ...{ leader: 0, term: 0, voters: [], fatal: null },
 };
 
@@ -42,7 +43,7 @@ export function applyNodeMessage(state: ReportedNodeState, message: unknown): Re
   if (!isNodeMessage(message)) return state;
   switch (message.kind) {
     case 'listening':
-      return { ...state, isListening: true };
+      return { ...state, isListening: true, skipsHttpPort: message.skipsHttpPort === true };
     case 'serving':
       return { ...state, isServing: true, voters: message.voters ?? [] };
     case 'removed':

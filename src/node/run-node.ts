@@ -1,6 +1,5 @@
-import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { hostAndPort, isLoopback, isThisMachine, isWildcard } from '../base/addresses.ts';
+import { hostAndPort, isLoopback, isThisMachine } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -36,6 +35,7 @@ import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
+import { advertiseHttpPort, httpOptionsOf } from './http-options.ts';
 import { describeMemoryShortage, readMemoryBytesMax } from './memory-limit.ts';
 import {
   clientConnectionsMax,
@@ -116,7 +116,7 @@ async function closeComponents({ closers }: NodeAssembly): Promise<void> {
 }
 
 async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
-  const { context, secrets, components, closers } = assembly;
+  const { node, context, secrets, components, closers } = assembly;
   const { admin, feed } = await openOperatorPorts(assembly);
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
@@ -132,7 +132,7 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   closers.push(async () => secretsWatcher.stop());
   assembly.stalls.start();
   closers.push(async () => assembly.stalls.stop());
-  context.onEvent({ kind: 'listening' });
+  context.onEvent({ kind: 'listening', skipsHttpPort: node.httpPort !== undefined && clients.httpPort === null });
   return {
     reload: () => void secretsWatcher.reload(),
     async stop() {
@@ -171,7 +171,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     cluster: config.cluster,
     nodeId: node.id,
     listedNodes: config.nodes,
-    http: advertiseHttpPort(node, secrets),
+    http: () => advertiseHttpPort(config, node, components.clients),
     read,
     stalls: assembly.stalls,
   });
@@ -323,7 +323,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     slowRequests,
     activeMs: () => performance.eventLoopUtilization().active,
     tls: secrets.tls.clients,
-    http: node.httpPort === undefined ? null : httpOptionsOf(config, node, node.httpPort),
+    http: httpOptionsOf(config, node, context.logger),
     limits: clientLimits(config),
     signal: context.interrupted,
   });
@@ -333,19 +333,6 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
   assembly.diagnostics = { stalls, slowRequests, connections: clients.openConnections };
   clients.leave(assembly.isLeaving);
   return clients;
-}
-
-function httpOptionsOf({ httpOrigins = [] }: Config, node: NodeConfig, port: number) {
-  const readDataPage = () => readFileSync(packageFile('dist/data.html'));
-  return { host: listenHost(node, 'http'), port, ownHost: node.host, origins: httpOrigins, readDataPage };
-}
-
-/** Tells the live page where the data page is. */
-function advertiseHttpPort(node: NodeConfig, { tls }: Secrets) {
-  if (node.httpPort === undefined) return undefined;
-  const host = listenHost(node, 'http');
-  const hasOwnAddress = !isWildcard(host) && host !== listenHost(node, 'admin');
-  return { port: node.httpPort, tls: tls.clients !== null, ...(hasOwnAddress && { host }) };
 }
 
 /** All ports that use TLS share one certificate. */

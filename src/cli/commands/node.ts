@@ -148,7 +148,8 @@ function logEvent(logger: Logger, config: Config, id: number, event: Exclude<Nod
   switch (event.kind) {
     case 'listening': {
       const { host, clientPort, peerPort, adminPort, probePort, httpPort } = findNode(config, id) ?? {};
-      logger.info({ host, clientPort, peerPort, adminPort, probePort, httpPort }, 'listening');
+      const http = event.skipsHttpPort ? {} : { httpPort };
+      logger.info({ host, clientPort, peerPort, adminPort, probePort, ...http }, 'listening');
       return;
     }
     case 'leaderChanged': {

@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { isPortFree } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
-import type { NodeConfig } from '../../config/schema.ts';
+import type { Config, NodeConfig } from '../../config/schema.ts';
 import { CLUSTER_NAME } from '../terminal/options.ts';
 import { createFile, ensureDirectory } from './durable-files.ts';
 
@@ -52,7 +52,7 @@ export async function createLocalCluster(file: string, defaults = DEFAULT_PORTS)
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
   // Projects get the same ports. With the same name too, a client would take another project's cluster for a restore.
   const cluster = `${CLUSTER_NAME}-${randomUUID().slice(0, 6)}`;
-  await createFile(file, formatConfig({ $schema, cluster, dataDir: '.' }, nodes));
+  await createFile(file, formatConfig({ $schema, cluster, dataDir: '.', ...optionalHttpSettings(nodes) }, nodes));
 }
 
 /** Adds a .gitignore to a default-named data or archive directory. One that the user named may contain other files. */
@@ -108,6 +108,12 @@ export async function withHttpPorts(
   return result;
 }
 
+/** Marks the ports that `withHttpPorts` has added, if any. */
+export function optionalHttpSettings(nodes: readonly NodeConfig[]): Pick<Config, 'optionalHttpPorts'> {
+  const optionalHttpPorts = nodes.flatMap(({ httpPort }) => httpPort ?? []);
+  return optionalHttpPorts.length === 0 ? {} : { optionalHttpPorts };
+}
+
 /** Returns the lowest port at or above `first` that is not in `taken` and can be bound. */
 async function findFreePort(host: string, first: number, taken: ReadonlySet<number>): Promise<number | null> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
@@ -123,10 +129,12 @@ function noFreePortError(first: number): RaftkvError {
   );
 }
 
-/** Formats the configuration as JSON with one node per line. */
+/** Formats the configuration as JSON with one line for each node or list of ports. */
 export function formatConfig(settings: object, nodes: readonly NodeConfig[]): string {
   const lines = nodes.map((node) => `    ${JSON.stringify(node, null, 1).replaceAll(/\n\s*/g, ' ')}`);
-  const start = JSON.stringify(settings, null, 2).replace(/\n}$/, '');
+  const start = JSON.stringify(settings, null, 2)
+    .replaceAll(/\[\n([\d\s,]+)\]/g, (_, ports: string) => `[${ports.trim().replaceAll(/\s+/g, ' ')}]`)
+    .replace(/\n}$/, '');
   return `${start},\n  "nodes": [\n${lines.join(',\n')}\n  ]\n}\n`;
 }
 

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../base/clock.ts';
+import { RaftkvError } from '../../base/errors.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import type { CountedConnection } from '../diagnostics/busiest-clients.ts';
 import type { Counters } from '../requests/counters.ts';
@@ -123,6 +124,11 @@ export async function openClientPort(options: ClientPortOptions) {
     listeners.push(await open('httpPort', 'HTTP port', http));
     return clientPort;
   } catch (error) {
+    if (http.onUnavailable && error instanceof RaftkvError) {
+      stopSampling?.();
+      http.onUnavailable(error.message);
+      return clientPort;
+    }
     await clientPort.stop();
     throw error;
   }

@@ -33,6 +33,13 @@ import type { AcceptBursts } from './accept-bursts.ts';
 import type { ListenerOptions } from './listener.ts';
 import type { ReadProgress } from './read-progress.ts';
 
+export interface HttpPortOptions extends HttpAccess {
+  readonly host: string;
+  readonly port: number;
+  /** If set, a failure to listen is reported here, and the client port serves alone. */
+  readonly onUnavailable?: (reason: string) => void;
+}
+
 export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 'setting' | 'backlog'> {
   readonly replica: Replica;
   /** The name of the cluster and the node's files, for `stats raftkv`. The CLI compares them with its configuration. */
@@ -52,7 +59,7 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   /** If absent, requests are not timed. */
   readonly slowRequests?: SlowRequests;
   /** Null or absent if HTTP is disabled. */
-  readonly http?: (HttpAccess & { readonly host: string; readonly port: number }) | null;
+  readonly http?: HttpPortOptions | null;
   /** Returns the total time for which the event loop has not been idle. If absent, work takes no time. */
   readonly activeMs?: () => number;
   /** Limits that differ from the defaults. */

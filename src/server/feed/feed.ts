@@ -46,7 +46,7 @@ export interface FeedOptions {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly listedNodes: readonly ListedNode[];
-  readonly http?: ClusterView['http'];
+  readonly http?: () => ClusterView['http'];
   readonly clock: Clock;
   readonly read: () => NodeMetricsReading;
   readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'longest'>;
@@ -228,7 +228,7 @@ export class ClusterFeed implements SampleHandler {
       hadVote: (id) => this.#knownVoters.has(id),
       peerOf: (id) => this.#peerState(id),
     });
-    return { ...view, http, nodes: view.nodes.map((node) => this.#omitHistoryIfAlreadySent(node)) };
+    return { ...view, http: http?.(), nodes: view.nodes.map((node) => this.#omitHistoryIfAlreadySent(node)) };
   }
 
   #omitHistoryIfAlreadySent(node: NodeView): NodeView {

@@ -48,9 +48,9 @@ describe('raftkv init', () => {
 
   it('includes commonly changed settings with their defaults', async () => {
     const config = await init({});
-    const { cluster, nodes } = config;
+    const { cluster, nodes, optionalHttpPorts } = config;
     const minimal = join(folder, 'minimal.json');
-    writeFileSync(minimal, JSON.stringify({ cluster, nodes, dataDir: config.dataDir }));
+    writeFileSync(minimal, JSON.stringify({ cluster, nodes, optionalHttpPorts, dataDir: config.dataDir }));
     expect({ ...config, file: minimal }).toEqual(loadConfig({ file: minimal, environment: {} }).config);
     expect(nodes.map(({ id, clientPort }) => [id, clientPort])).toEqual([
       [1, firstPorts().clientPort],

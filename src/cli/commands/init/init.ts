@@ -15,6 +15,7 @@ import {
   formatConfig,
   LOOPBACK,
   NODES_DEFAULT,
+  optionalHttpSettings,
   PORT_KINDS,
   type Ports,
   relativeSchema,
@@ -88,6 +89,7 @@ export async function initCommand(options: InitOptions, defaults = DEFAULT_PORTS
     ...EXAMPLE_SETTINGS,
     ...(tls && { tls: tlsSettingsFor('certs') }),
     ...(archive && { archive: archiveSettingsFor(dataDir) }),
+    ...(options.http === undefined && optionalHttpSettings(nodes)),
   };
   validateConfigObject(
     { cluster, nodes },

@@ -173,7 +173,7 @@ function servingFields(config: Config, view: SpawnedCluster): object {
     clientPort,
     peerPort,
     adminPort,
-    httpPort,
+    httpPort: view.httpPortOf({ id, httpPort }),
     state: view.stateOf(id),
   }));
   return {

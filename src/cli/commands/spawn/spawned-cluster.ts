@@ -1,11 +1,13 @@
+import { isIP } from 'node:net';
 import { relative } from 'node:path';
-import { hostAndPort } from '../../../base/addresses.ts';
+import { hostAndPort, isLoopback, isWildcard } from '../../../base/addresses.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { nodesText } from '../../../base/format.ts';
 import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import { shellQuote } from '../../../base/shell.ts';
-import type { Config, NodeConfig } from '../../../config/schema.ts';
+import { httpListenHost } from '../../../config/http-port.ts';
+import { type Config, listenHost, type NodeConfig } from '../../../config/schema.ts';
 import { formatTable } from '../../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
 
@@ -16,7 +18,7 @@ import type { Supervisor } from './supervisor.ts';
 /** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
 const STRAGGLER_WAIT_MS_MAX = 1_500;
 
-export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid' | 'voters'>;
+export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid' | 'voters' | 'skipsHttpPort'>;
 type NodesById = ReadonlyMap<number, SpawnedNode>;
 
 /** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
@@ -60,6 +62,10 @@ export class SpawnedCluster {
     return this.#nodes.get(nodeId)?.pid;
   }
 
+  httpPortOf({ id, httpPort }: Pick<NodeConfig, 'id' | 'httpPort'>): number | undefined {
+    return this.#nodes.get(id)?.skipsHttpPort ? undefined : httpPort;
+  }
+
   close(): void {
     this.#hasAnnouncedServing = true;
     this.#cancelWait?.();
@@ -86,14 +92,14 @@ export class SpawnedCluster {
 /** Formats the node table and sample commands for a terminal. `file` is the path of the configuration. */
 export function describeCluster(config: Config, view: SpawnedCluster, file: string): string {
   const leader = view.leader;
-  const hasHttp = config.nodes.some(({ httpPort }) => httpPort !== undefined);
+  const hasHttp = config.nodes.some((node) => view.httpPortOf(node) !== undefined);
   const rows = config.nodes.map((node) => [
     String(node.id),
     String(view.pidOf(node.id) ?? '-'),
-    hostAndPort(node.host, node.clientPort),
+    hostAndPort(reachableHost(node, listenHost(node, 'client')), node.clientPort),
     String(node.peerPort),
     String(node.adminPort),
-    ...(hasHttp ? [String(node.httpPort ?? '')] : []),
+    ...(hasHttp ? [String(view.httpPortOf(node) ?? '')] : []),
     node.id === leader ? 'leads' : view.stateOf(node.id) === 'serving' ? 'follows' : view.stateOf(node.id),
   ]);
   const table = formatTable([['node', 'pid', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
@@ -124,15 +130,24 @@ export function pageAddress(config: Config, view: SpawnedCluster): string | null
   const security = config.tls?.admin ?? 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   if (security === 'mutual' || node === undefined) return null;
-  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.adminPort)}/`;
+  const host = reachableHost(node, listenHost(node, 'admin'));
+  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(host, node.adminPort)}/`;
 }
 
 /** The same for the data page, which needs a node with an HTTP port. */
 export function dataPageAddress(config: Config, view: SpawnedCluster): string | null {
   const security = config.tls?.clients ?? 'plain';
-  const node = config.nodes.find(({ id, httpPort }) => httpPort !== undefined && view.stateOf(id) === 'serving');
+  const node = config.nodes.find((each) => view.httpPortOf(each) !== undefined && view.stateOf(each.id) === 'serving');
   if (security === 'mutual' || node?.httpPort === undefined) return null;
-  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(node.host, node.httpPort)}/data`;
+  const host = reachableHost(node, httpListenHost(config, node));
+  return `${security === 'plain' ? 'http' : 'https'}://${hostAndPort(host, node.httpPort)}/data`;
+}
+
+/** Prefers the node's `host`, which its certificate names, unless the port is restricted to another address. */
+function reachableHost(node: NodeConfig, listening: string): string {
+  const isDefault = listening === (node.listenHost ?? node.host);
+  const mayResolveToIt = isIP(node.host) === 0 && isLoopback(node.host) === isLoopback(listening);
+  return isDefault || isWildcard(listening) || mayResolveToIt ? node.host : listening;
 }
 
 function describeNonMembers(config: Config, ids: readonly number[]): string {
@@ -163,8 +178,9 @@ function describeFreshStart({ dataDir }: Config): string {
 `;
 }
 
-function sampleLine({ host, clientPort }: NodeConfig): string {
-  return `printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc ${host} ${clientPort}`;
+function sampleLine(node: NodeConfig): string {
+  const host = reachableHost(node, listenHost(node, 'client'));
+  return `printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc ${host} ${node.clientPort}`;
 }
 
 function indent(text: string): string {

@@ -88,6 +88,10 @@ export class Supervisor {
     return this.#child?.pid;
   }
 
+  get skipsHttpPort(): boolean {
+    return this.#reportedState.skipsHttpPort;
+  }
+
   get voters(): readonly number[] {
     return this.#reportedState.voters;
   }

@@ -19,12 +19,13 @@ function createView(nodeCount: number, voters: number[] = []) {
         pid: state === 'down' ? undefined : 700 + id,
         leadership: { leader: 0, term: 0 },
         voters,
+        skipsHttpPort: false,
       });
       view.checkServing();
     }
   };
   const follow = (id: number, leader: number, term: number) =>
-    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term }, voters });
+    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term }, voters, skipsHttpPort: false });
   become('starting', ...config.nodes.map(({ id }) => id));
   return { view, clock, config, become, follow, announced: () => announcements };
 }
