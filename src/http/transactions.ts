@@ -12,7 +12,7 @@ import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { findMisplacedField } from './misplaced-fields.ts';
-import { FLAGS_RULE, readFlags, readTimeToLive, readUint64 } from './values.ts';
+import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_SECONDS_MAX } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
@@ -53,8 +53,11 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
   sumdown: { op: Op.sumDown, command: Command.sumDown, optionalFields: ['by', 'ttl'] },
 };
 
-/** The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects. */
-const JSON_STRUCTURAL_CHARACTERS_MAX = 8000;
+/**
+ * The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects.
+ * An operation made from a listed item has up to 9, and the rest is for fields next to `operations`.
+ */
+const JSON_STRUCTURAL_CHARACTERS_MAX = 11 * TRANSACTION_COMMANDS_MAX;
 const OPERATIONS_LIMIT = `a transaction can have at most ${TRANSACTION_COMMANDS_MAX} operations`;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -92,7 +95,7 @@ export function readTransaction(
     const problem =
       traits === undefined
         ? `op must be one of ${Object.keys(OPERATIONS).join(', ')}`
-        : fillScratchCommand(traits, fields, nowMs);
+        : fillScratchCommand(traits, adaptListedItem(traits, fields), nowMs);
     if (traits === undefined || problem !== null) return `operation ${commands.length + 1}: ${problem}`;
     if (!fitsTransaction(list, scratchCommand, itemBytesMax))
       return `the transaction is too large: its keys and values exceed limits.itemBytesMax by over ${TRANSACTION_EXTRA_BYTES_MAX} bytes`;
@@ -105,6 +108,24 @@ export function readTransaction(
 function traitsOf({ op, keepTtl }: Readonly<Record<string, unknown>>): OperationTraits | undefined {
   const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
   return traits !== undefined && keepTtl === true ? { ...traits, ...traits.keepingTtl } : traits;
+}
+
+/**
+ * Lets a program build an operation from a listed item, as in `{...item, op: 'cas', value}`, by keeping only the
+ * metadata that the operation can use. `size` identifies such an item. Elsewhere, a `ttl` of null or 0 is a mistake.
+ */
+function adaptListedItem(
+  { requiredFields = [], optionalFields = [] }: OperationTraits,
+  fields: Readonly<Record<string, unknown>>,
+): Readonly<Record<string, unknown>> {
+  if (!Number.isInteger(fields['size'])) return fields;
+  const { size: _, ttl = null, flags, ...adapted }: Record<string, unknown> = fields;
+  const usable = [...requiredFields, ...optionalFields];
+  if (usable.includes('flags')) adapted['flags'] = flags;
+  // A listing shows 0 at an item's last moment, and memcached clients can set longer TTLs than HTTP accepts.
+  if (usable.includes('ttl') && ttl !== null && fields['keepTtl'] !== true)
+    adapted['ttl'] = typeof ttl === 'number' ? Math.min(ttl || 1, TTL_SECONDS_MAX) : ttl;
+  return adapted;
 }
 
 /** Fills `scratchCommand`. Returns an error message, or null if the operation is valid. */

@@ -18,7 +18,7 @@ export function readFlags(text: string): number | null {
 }
 
 /** Keeps the expiration time representable. */
-const TTL_SECONDS_MAX = 1e10;
+export const TTL_SECONDS_MAX = 1e10;
 
 /** Converts a TTL in seconds to a memcached exptime. Returns null unless it is a positive integer. */
 export function readTimeToLive(ttl: string, nowMs: number): number | null {

@@ -24,9 +24,9 @@ export class InvalidLineError extends Error {}
 /** A key with these bytes must be sent in base64, which only meta commands support. */
 export const NOT_IN_TEXT_KEY = /[\0-\x20\x7f]/;
 
-const FIELDS = ['key', 'keyBase64', 'value', 'valueBase64', 'flags', 'expiresAt'];
-/** HTTP listings include the CAS value, which cannot be carried over. */
-const IGNORED_FIELD = 'cas';
+const FIELDS = ['key', 'keyBase64', 'value', 'valueBase64', 'flags', 'expiresAt', 'ttl'];
+/** HTTP listings include the CAS value, which cannot be carried over, and the size, which an edit outdates. */
+const IGNORED_FIELDS = ['cas', 'size'];
 export const FLAGS_MAX = 2 ** 32 - 1;
 /** The last second with a four-digit year. Later expiration times are written as this one. */
 const EXPIRY_SECONDS_MAX = Date.UTC(9999, 11, 31, 23, 59, 59) / 1000;
@@ -94,7 +94,7 @@ export function parseFields(line: string): Fields {
   }
   if (typeof parsed !== 'object' || parsed === null)
     throw new InvalidLineError(`expected an object with "key" and "value", not ${previewValue(parsed)}`);
-  const unknown = Object.keys(parsed).find((name) => !FIELDS.includes(name) && name !== IGNORED_FIELD);
+  const unknown = Object.keys(parsed).find((name) => !FIELDS.includes(name) && !IGNORED_FIELDS.includes(name));
   if (unknown === undefined) return parsed as Fields;
   const hint = didYouMean(unknown, FIELDS) || `; the fields are ${FIELDS.join(', ')}`;
   throw new InvalidLineError(`unknown field ${previewValue(unknown)}${hint}`);
@@ -126,6 +126,20 @@ function parseBase64(encoded: unknown, field: string): Buffer {
 function parseFlags(flags: unknown): number {
   if (typeof flags === 'number' && Number.isInteger(flags) && flags >= 0 && flags <= FLAGS_MAX) return flags;
   throw new InvalidLineError(`"flags" must be an integer from 0 to ${FLAGS_MAX}, not ${previewValue(flags)}`);
+}
+
+/**
+ * Returns the expiration time that the `ttl` of an HTTP listing gives; null if there is none, or `expiresAt` replaces it.
+ * @throws InvalidLineError
+ */
+export function parseTtl({ ttl = null, expiresAt = null, size }: Fields, nowMs: number): number | null {
+  if (ttl === null || expiresAt !== null) return null;
+  if (typeof ttl === 'number' && Number.isInteger(ttl) && ttl > 0) return nowMs + ttl * 1000;
+  // A listed item has just expired. In a line from elsewhere, 0 is more likely to mean that the item never does.
+  if (ttl === 0 && size !== undefined) return 0;
+  throw new InvalidLineError(
+    `"ttl" must be a positive integer number of seconds, or null if the item never expires, not ${previewValue(ttl)}`,
+  );
 }
 
 /** Requires a time zone, so that a file means the same on every machine. */

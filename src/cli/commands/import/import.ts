@@ -37,12 +37,12 @@ export async function importCommand(file: string, options: ImportOptions): Promi
   await verifyCluster(nodes);
   const startedAtMs = Date.now();
   const { itemBytesMax, nowMs } = await readLimits(nodes);
-  // Either clock may be wrong, and the faster one would drop live items.
-  const offsetMs = Math.min(0, clockOffsetMs(nowMs, startedAtMs));
+  const offsetMs = clockOffsetMs(nowMs, startedAtMs);
+  const clusterTimeMs = () => Date.now() + offsetMs;
   const writes = new LineFile();
   const sender = connectNodes(nodes);
   const name = file === STANDARD_INPUT ? 'the input' : file;
-  const input = new ImportInput({ name, format: options.format, itemBytesMax });
+  const input = new ImportInput({ name, format: options.format, itemBytesMax, clusterTimeMs });
   const progress = createDelayedProgressLine();
   const job: ImportJob = {
     target: new ImportTarget(
@@ -50,7 +50,8 @@ export async function importCommand(file: string, options: ImportOptions): Promi
       nodes.some(({ login }) => login !== null),
     ),
     shouldOverwrite: options.overwrite,
-    nowMs: () => Date.now() + offsetMs,
+    // Either clock may be wrong, and the faster one would drop live items.
+    nowMs: () => Math.min(Date.now(), clusterTimeMs()),
     writes,
     tally: new OutcomeTally(),
   };

@@ -8,6 +8,7 @@ import {
   type PortableItem,
   parseFields,
   parseItem,
+  parseTtl,
 } from '../../files/export-format.ts';
 import { LineSorter, type SortedRecord } from '../../files/line-sorter.ts';
 import { FAILED_EXPORT_MARKER } from '../../files/pipe-output.ts';
@@ -36,6 +37,13 @@ interface InputOptions {
   readonly name: string;
   readonly format: ImportFormat;
   readonly itemBytesMax: number;
+  /** Returns the time from which a `ttl` counts. */
+  clusterTimeMs(): number;
+}
+
+interface InputItem extends PortableItem {
+  /** Whether the expiration time comes from a `ttl`, and so depends on when the item was listed and read. */
+  readonly hasTtl?: true;
 }
 
 /** Serializes an item without its key, for a temporary file. Items that import identically have the same text. */
@@ -53,7 +61,7 @@ export class ImportInput {
   /** What the numbers in errors count. A dump may be on a single line. */
   readonly #unit: 'line' | 'item';
   readonly warnings = new ImportWarnings();
-  /** Each record has the line or item number, a space, and the packed item. */
+  /** Each record has the line or item number, the packed item, and `hasTtl`, separated by commas. */
   readonly #sorter = new LineSorter();
   readonly #problems: string[] = [];
   readonly #invalidNumbers: number[] = [];
@@ -121,13 +129,15 @@ export class ImportInput {
       () => {
         const fields = parseFields(text);
         this.warnings.checkFields(fields);
-        return parseItem(fields);
+        const item = parseItem(fields);
+        const expiresAtMs = parseTtl(fields, this.#options.clusterTimeMs());
+        return expiresAtMs === null ? item : { ...item, expiresAtMs, hasTtl: true };
       },
       () => keyOfLine(text),
     );
   }
 
-  #addItem(number: number, parse: () => PortableItem, findKey: () => string | undefined): void {
+  #addItem(number: number, parse: () => InputItem, findKey: () => string | undefined): void {
     const { itemBytesMax } = this.#options;
     try {
       const item = parse();
@@ -137,7 +147,7 @@ export class ImportInput {
           `the item takes ${countText(bytes)} bytes, but limits.itemBytesMax is ${countText(itemBytesMax)}; raise it on all nodes to import this item`,
         );
       this.warnings.checkItem(item);
-      this.#sorter.add(item.key, `${number} ${packItem(item)}`);
+      this.#sorter.add(item.key, `${number},${packItem(item)},${item.hasTtl ?? ''}`);
       this.distinctKeyCount++;
     } catch (error) {
       if (!(error instanceof InvalidLineError)) throw error;
@@ -156,6 +166,7 @@ export class ImportInput {
       this.distinctKeyCount--;
       const [earlier, later] = [splitRecord(first), splitRecord(record)];
       if (earlier.packed === later.packed) continue;
+      if (earlier.hasTtl && later.hasTtl && withoutExpiry(earlier.packed) === withoutExpiry(later.packed)) continue;
       const key = quoteKey(keyText(record.key));
       this.#reportProblem(
         later.number,
@@ -193,7 +204,11 @@ function keyOfLine(line: string): string | undefined {
   return isBase64 ? decodeKey(key) : key;
 }
 
-function splitRecord({ text }: SortedRecord): { readonly number: number; readonly packed: string } {
-  const space = text.indexOf(' ');
-  return { number: Number(text.slice(0, space)), packed: text.slice(space + 1) };
+function splitRecord({ text }: SortedRecord): { number: number; packed: string; hasTtl: boolean } {
+  const [number, packed = '', hasTtl] = text.split(',');
+  return { number: Number(number), packed, hasTtl: hasTtl === 'true' };
+}
+
+function withoutExpiry(packed: string): string {
+  return packItem({ ...unpackItem('', packed), expiresAtMs: 0 });
 }
