@@ -48,6 +48,7 @@ class KeyRangeBlock {
  * its memory location, which works whether or not the block is sorted.
  */
 export class KeyOrder {
+  #wasUsed = false;
   readonly #allocator: RecordAllocator;
   #blocks: KeyRangeBlock[] = [new KeyRangeBlock('')];
   #buildCursors: SegmentCursor[];
@@ -66,8 +67,16 @@ export class KeyOrder {
     return this.#blocks.length * KEYS_PER_BLOCK * Uint32Array.BYTES_PER_ELEMENT;
   }
 
+  /** Returns whether `indexMoreRecords`, which precedes every read, was called since the previous check. */
+  checkUsed(): boolean {
+    const wasUsed = this.#wasUsed;
+    this.#wasUsed = false;
+    return wasUsed;
+  }
+
   /** Scans up to `records` more records into the index. Returns whether the index is complete. */
   indexMoreRecords(records: number): boolean {
+    this.#wasUsed = true;
     for (let remaining = records; remaining > 0; ) {
       const cursor = this.#buildCursors.at(-1);
       if (cursor === undefined) return true;
@@ -77,10 +86,14 @@ export class KeyOrder {
         continue;
       }
       cursor.nextOffset += segment.word(at, WordField.size);
-      if ((segment.word(at, WordField.lengths) & DEAD_RECORD_FLAG) === 0) this.add(segment, at);
+      if ((segment.word(at, WordField.lengths) & DEAD_RECORD_FLAG) === 0) this.addScanned(segment, at);
       remaining--;
     }
     return this.isComplete;
+  }
+
+  protected addScanned(segment: Segment, at: number): void {
+    this.add(segment, at);
   }
 
   /** Adds a record to the index. */

@@ -10,6 +10,8 @@ export interface KeySelection {
   readonly key: Buffer;
   /** Whether `key` must match exactly rather than as a prefix. */
   readonly isExact: boolean;
+  /** Whether a prefix selects only locks. Not for mirrors. */
+  readonly isLocksOnly?: boolean;
 }
 
 /** Receives the items of a listing or a mirror. An item replaces any earlier item with the same key. */
@@ -148,7 +150,7 @@ const INDEXED_RECORDS_PER_STEP = 256;
  * until then, call it again in a later step.
  */
 export function ensureKeyOrder(store: Store, selection: KeySelection): boolean {
-  return selection.isExact || store.buildKeyOrder(INDEXED_RECORDS_PER_STEP);
+  return selection.isExact || store.buildKeyOrder(INDEXED_RECORDS_PER_STEP, selection.isLocksOnly);
 }
 
 /**
@@ -169,7 +171,7 @@ export function writeSelectedItems(
     return null;
   }
   let next: Buffer | null = null;
-  store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, (item) => {
+  const visit = (item: StoredItem): boolean => {
     const { segment, keyOffset, valueOffset } = item;
     if (!isSelected(selection, segment.bytes, keyOffset, valueOffset)) return false;
     if (writer.isFull) {
@@ -179,7 +181,8 @@ export function writeSelectedItems(
     if (item.expiresAtMs > timeMs) writer.item(item);
     else writer.onExpiredItemSkipped();
     return true;
-  });
+  };
+  store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, visit, selection.isLocksOnly);
   return next;
 }
 

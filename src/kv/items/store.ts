@@ -16,6 +16,7 @@ import {
   WordField,
 } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
+import { LockOrder } from './lock-order.ts';
 import type { NewValue } from './new-value.ts';
 import type { PrefixSizes } from './prefix-sizes.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -92,7 +93,8 @@ export class Store {
   #snapshotIterator: StoreIterator | null = null;
   /** The ordered key index. Built on demand, and null while no listing or subscription needs it. */
   #keyOrder: KeyOrder | null = null;
-  #wasKeyOrderUsed = false;
+  /** The same for the locks alone. */
+  #lockOrder: LockOrder | null = null;
 
   get items(): number {
     return this.#itemCount;
@@ -160,6 +162,7 @@ export class Store {
   update(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     this.changes.add(item.segment, item.recordOffset);
+    this.#lockOrder?.beforeChange(item);
     this.#account(item, value.length - item.valueLength);
     const size = recordSize(item.keyLength + (value.isLarge ? 0 : value.length));
     const currentSize = item.segment.word(item.recordOffset, WordField.size);
@@ -173,7 +176,9 @@ export class Store {
   /** Changes the item's expiration time. This does not notify subscribers. */
   setExpiry(item: ItemView, expiresAtMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
+    this.#lockOrder?.beforeChange(item);
     this.#expiryQueue.schedule(item.segment, item.recordOffset, item.location, expiresAtMs);
+    this.#lockOrder?.afterChange(item);
   }
 
   setRecacheFlags(item: ItemView, tokens: number): void {
@@ -195,6 +200,7 @@ export class Store {
     item.largeValueAtRemoval = item.largeValue;
     this.changes.add(segment, recordOffset);
     this.#keyOrder?.remove(segment, recordOffset);
+    this.#lockOrder?.beforeChange(item);
     this.#expiryQueue.remove(segment, recordOffset);
     this.#keyTable.remove(segment.word(recordOffset, WordField.hash), item.location);
     this.#itemCount--;
@@ -244,6 +250,7 @@ export class Store {
     this.#keyTable.clear();
     this.#expiryQueue.clear();
     this.#keyOrder?.clear();
+    this.#lockOrder?.clear();
     this.prefixSizes?.clear();
     this.changes.invalidate();
     this.#itemCount = 0;
@@ -259,7 +266,9 @@ export class Store {
     const item = new ItemView(segment, at);
     // An open snapshot scans the segments as they were, so it would miss a moved item or see it twice.
     if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
+    this.#lockOrder?.beforeChange(item);
     this.#moveToNewRecord(item, segment.word(at, WordField.size));
+    this.#lockOrder?.afterChange(item);
   };
 
   /**
@@ -292,29 +301,33 @@ export class Store {
   }
 
   /** Adds up to `records` more records to the ordered key index. Returns whether the index is complete. */
-  buildKeyOrder(records: number): boolean {
-    this.#wasKeyOrderUsed = true;
+  buildKeyOrder(records: number, isLocksOnly = false): boolean {
+    if (isLocksOnly) {
+      this.#lockOrder ??= new LockOrder(this.#allocator);
+      return this.#lockOrder.indexMoreRecords(records);
+    }
     this.#keyOrder ??= new KeyOrder(this.#allocator);
     return this.#keyOrder.indexMoreRecords(records);
   }
 
-  /** Frees the ordered key index if it has not been used since the previous call. */
+  /** Frees each ordered key index that has not been used since the previous call. */
   dropUnusedKeyOrder(): void {
-    if (!this.#wasKeyOrderUsed) this.#keyOrder = null;
-    this.#wasKeyOrderUsed = false;
+    if (!this.#keyOrder?.checkUsed()) this.#keyOrder = null;
+    if (!this.#lockOrder?.checkUsed()) this.#lockOrder = null;
   }
 
-  /** The memory used by the ordered key index. */
+  /** The memory used by the ordered key indexes. */
   get keyOrderBytes(): number {
-    return this.#keyOrder?.bytes ?? 0;
+    return (this.#keyOrder?.bytes ?? 0) + (this.#lockOrder?.bytes ?? 0);
   }
 
   /**
    * Calls `visit` for each item in bytewise key order, starting at the key `from`, until it returns false. Call it only
    * right after `buildKeyOrder` has returned true.
    */
-  forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
-    this.#keyOrder?.forEachFrom(from, (segment, at) => visit(new ItemView(segment, at)));
+  forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean, isLocksOnly = false): void {
+    const order = isLocksOnly ? this.#lockOrder : this.#keyOrder;
+    order?.forEachFrom(from, (segment, at) => visit(new ItemView(segment, at)));
   }
 
   /** Adds about `items` more items to `prefixSizes`. Returns whether all prefixes are counted. */
@@ -381,6 +394,7 @@ export class Store {
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);
     this.#expiryQueue.schedule(segment, recordOffset, item.location, expiresAtMs);
+    this.#lockOrder?.afterChange(item);
   }
 
   #copyLargeValue({ bytes, start, end }: NewValue, previous: LargeValue | null): LargeValue {

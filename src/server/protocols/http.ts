@@ -262,8 +262,12 @@ function writeListing(slot: Slot, context: ReplyContext): boolean {
   if (!hasPage(slot)) {
     const { lockWaiters } = context.replica;
     const parts = buildListingPage(slot, context, (listing, nowMs) => new JsonPage(listing, nowMs, lockWaiters));
+    // The status is certain by now. Sending it early ends the scan if the client has left.
+    if ((parts !== null || context.probeEndedClient()) && !slot.isStatusWritten) {
+      writeHead(slot, '200 OK\r\n', context);
+      slot.isStatusWritten = true;
+    }
     if (parts === null) return false;
-    writeHead(slot, '200 OK\r\n', context);
     context.output.latin1(`${JSON_HEADERS}content-length: ${totalChunkBytes(parts)}\r\n\r\n`);
     if (slotResponseOptions(slot).isHead) return true;
   }

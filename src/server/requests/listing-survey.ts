@@ -1,14 +1,13 @@
 /**
  * A first pass, in short steps, for the listings whose page can span any number of keys.
  *
- * - **Locks:** it finds their keys, and the page then reads only those. Such a page is no snapshot, but it has every
- *   lock in its range that was held throughout.
+ * - **Locks:** it finds the unexpired ones, and the page then reads only those. Such a page is no snapshot, but it has
+ *   every lock in its range that was held throughout.
  * - **Folders:** each seek may have to sort a block of the key order. The page repeats the seeks without interruption,
  *   and then finds the blocks sorted.
  */
-import { hasLockId, LOCK_ID_PREFIX_BYTES } from '../../base/lock-id.ts';
-import { ticketTimeoutKeyOf } from '../../base/lock-tickets.ts';
 import { type FolderWriter, writeItemsAndFolders } from '../../kv/items/folders.ts';
+import { isListedLock } from '../../kv/items/lock-order.ts';
 import type { Store } from '../../kv/items/store.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { LISTED_KEY_BYTES, type ListingRequest } from '../../requests/arguments.ts';
@@ -16,14 +15,6 @@ import { PAGE_ITEMS_MAX } from './page.ts';
 
 /** Keeps a step well under a millisecond. */
 const ITEMS_PER_STEP = 256;
-
-/** A slow waiter's request for more time has a lock's format too. */
-export function isListedLock(item: StoredItem): boolean {
-  if (!Number.isFinite(item.expiresAtMs)) return false;
-  return (
-    hasLockId(item.bytes.toString('latin1', 0, LOCK_ID_PREFIX_BYTES)) && !item.key.endsWith(ticketTimeoutKeyOf(''))
-  );
-}
 
 export class ListingSurvey implements FolderWriter {
   readonly kind = 'survey';

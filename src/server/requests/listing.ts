@@ -1,8 +1,9 @@
 import { writeItemsAndFolders } from '../../kv/items/folders.ts';
+import { isListedLock } from '../../kv/items/lock-order.ts';
 import { ensureKeyOrder, findResumeKey } from '../../kv/items/mirror-cursor.ts';
 import type { ListingRequest } from '../../requests/arguments.ts';
 import { argumentOf } from '../../requests/arguments.ts';
-import { isListedLock, ListingSurvey } from './listing-survey.ts';
+import { ListingSurvey } from './listing-survey.ts';
 import { type Page, type PageChunk, totalChunkBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
 import type { Slot } from './slots.ts';

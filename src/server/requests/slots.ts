@@ -110,6 +110,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** The encoded reply, for the reply shape `fixed`. */
   reply: Buffer = EMPTY_REPLY;
   progress: ReplyProgress | null = null;
+  /** Whether an HTTP listing has written its status line, which can precede its page. */
+  isStatusWritten = false;
 
   // Its memory.
   heldBytes = 0;
@@ -165,6 +167,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.found = null;
     this.reply = EMPTY_REPLY;
     this.progress = null;
+    this.isStatusWritten = false;
     this.heldBytes = 0;
   }
 

@@ -1,4 +1,7 @@
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { lockIdOf } from '../../../src/base/lock-id.ts';
@@ -158,6 +161,27 @@ describe('a listing', () => {
     replica.release();
     // A `Buffer` takes about 100 bytes.
     expect(charge.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(900 * 100);
+  });
+
+  it('stops its scan if the client closes the connection, but not if it only half-closes', async () => {
+    const { httpPort, port, replica } = await serve();
+    const endlessScan = vi.spyOn(replica.view.store, 'buildKeyOrder').mockReturnValue(false);
+    const request = 'GET /items HTTP/1.1\r\nHost: localhost\r\n\r\n';
+    const stats = await newClient(port);
+    const leaving = connect(httpPort, '127.0.0.1');
+    leaving.write(request);
+    await expect.poll(() => endlessScan.mock.calls.length).toBeGreaterThan(0);
+    leaving.destroy();
+    const readStats = () => {
+      stats.send('stats\r\n');
+      return stats.reply('END\r\n');
+    };
+    await expect.poll(readStats).toContain('curr_connections 1\r');
+
+    const staying = connect(httpPort, '127.0.0.1').end(request.repeat(2));
+    await once(staying, 'readable');
+    endlessScan.mockRestore();
+    expect(await readText(staying)).toMatch(/^(HTTP\/1.1 200 OK\r\n([a-z-]+: .*\r\n)+\r\n\{"items".*\n){2}$/);
   });
 
   it('is not streamed with a parameter that a stream would ignore', async () => {
