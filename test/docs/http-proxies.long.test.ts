@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { ask } from '../support/http-client.ts';
@@ -17,6 +18,8 @@ const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 45_000);
 const RELEASE = '1.1.0';
 /** Less than three attempts that each wait for a node's `requestTimeoutMs`. */
 const OUTAGE_MS_MAX = 29_000;
+/** Longer than either proxy waits for a single item. */
+const SLOW_LISTING_MS = 4_000;
 
 async function startNodes(proxy: HttpProxy, { limits = {}, partitionable = false } = {}) {
   const settings = { requestTimeoutMs: 10_000, limits };
@@ -110,6 +113,31 @@ for (const proxy of HTTP_PROXIES)
       const statuses = [];
       for (let i = 0; i < 9; i++) statuses.push((await write())?.status);
       expect(statuses.filter((status) => status !== 204).length).toBeLessThanOrEqual(1);
+    });
+
+    // HAProxy's health checks would take the paused node out of the rotation.
+    it.runIf(proxy.name === 'nginx')('waits for a slow listing instead of repeating it', async () => {
+      const { cluster, startProxy } = await startNodes(proxy);
+      const port = await startProxy();
+      const [slow = 0] = await cluster.followers();
+      cluster.pause(slow);
+      let isPaused = true;
+      // Each round reaches every node once.
+      const rounds = [];
+      for (const request of ['GET /items', 'HEAD /items?prefix=key=', 'GET /locks?prefix=a']) {
+        let responseCount = 0;
+        const send = async () => {
+          const { status } = await ask(port, request);
+          responseCount++;
+          return isPaused ? 'early' : status;
+        };
+        rounds.push(Promise.all([send(), send(), send()]));
+        await expect.poll(() => responseCount).toBeGreaterThanOrEqual(2);
+      }
+      await sleep(SLOW_LISTING_MS);
+      isPaused = false;
+      cluster.resume(slow);
+      for (const round of await Promise.all(rounds)) expect(round).toContain(200);
     });
 
     it('passes on REQUEST_IDS_FULL, also while a node is down', async () => {
