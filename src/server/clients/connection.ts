@@ -2,7 +2,6 @@ import type { Socket } from 'node:net';
 import type { Replica } from '../../replica/replica.ts';
 import { commandKindOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
-import { EMPTY_REPLY } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
 import { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import type { Traffic } from '../diagnostics/busiest-clients.ts';
@@ -112,6 +111,10 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
 
   get user(): User | null {
     return this.#reader.user;
+  }
+
+  get hasClientEnded(): boolean {
+    return this.#socket.readableEnded;
   }
 
   get claimsOperator(): boolean {
@@ -233,13 +236,6 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const { prefixes, watchers } = this.#host;
     if (prefixes.isCounting) prefixes.countGet(key, item !== null);
     if (watchers.hasFetchWatchers) watchers.onKeyFetched(key, item, this);
-  }
-
-  probeEndedClient(): boolean {
-    const socket = this.#socket;
-    // Node.js no longer reads from such a socket, so only a write can report a reset.
-    if (socket.readableEnded && socket.writable && socket.writableLength === 0) socket.write(EMPTY_REPLY);
-    return socket.readableEnded;
   }
 
   continueOrYield(): boolean {

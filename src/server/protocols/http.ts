@@ -203,8 +203,13 @@ function writeEncodedResponse(slot: Slot, response: Buffer, context: ReplyContex
 }
 
 /** Writes the status line and the headers that depend on the request. The caller adds the rest of the head. */
-function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext): void {
-  output.latin1(`HTTP/1.1 ${status}date: ${formatHttpDate(nowMs)}\r\n`);
+function writeHead(slot: Slot, status: string, context: ReplyContext): void {
+  context.output.latin1(`HTTP/1.1 ${status}`);
+  writeCommonHeaders(slot, context);
+}
+
+function writeCommonHeaders(slot: Slot, { output, nowMs }: ReplyContext): void {
+  output.latin1(`date: ${formatHttpDate(nowMs)}\r\n`);
   const { closesConnection, origin } = slotResponseOptions(slot);
   if (closesConnection) output.latin1('connection: close\r\n');
   const isReplayed = isReplay(slot.detail);
@@ -258,16 +263,28 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   if (!isNotModified && !isHead) output.value(slot.key, item);
 }
 
+const OK_STATUS_LINE = 'HTTP/1.1 200 OK\r\n';
+
+/**
+ * Only output tells a close from a half-close: a client that has left responds with a reset, so that the next write
+ * fails and ends the scan. A listing therefore sends its status line early, one byte each time that the wait doubles.
+ */
+function earlyStatusBytes({ yieldsSinceClientEnded }: Slot): number {
+  return Math.floor(Math.log2(yieldsSinceClientEnded + 1));
+}
+
 function writeListing(slot: Slot, context: ReplyContext): boolean {
   if (!hasPage(slot)) {
     const { lockWaiters } = context.replica;
     const parts = buildListingPage(slot, context, (listing, nowMs) => new JsonPage(listing, nowMs, lockWaiters));
-    // The status is certain by now. Sending it early ends the scan if the client has left.
-    if ((parts !== null || context.probeEndedClient()) && !slot.isStatusWritten) {
-      writeHead(slot, '200 OK\r\n', context);
-      slot.isStatusWritten = true;
+    const sentBytes = earlyStatusBytes(slot);
+    if (parts === null) {
+      if (context.hasClientEnded) slot.yieldsSinceClientEnded++;
+      context.output.latin1(OK_STATUS_LINE.slice(sentBytes, earlyStatusBytes(slot)));
+      return false;
     }
-    if (parts === null) return false;
+    context.output.latin1(OK_STATUS_LINE.slice(sentBytes));
+    writeCommonHeaders(slot, context);
     context.output.latin1(`${JSON_HEADERS}content-length: ${totalChunkBytes(parts)}\r\n\r\n`);
     if (slotResponseOptions(slot).isHead) return true;
   }

@@ -154,13 +154,10 @@ export interface ReplyContext {
   readonly counters: Counters;
   /** This node's Unix time when it began to write replies. */
   readonly nowMs: number;
+  /** Whether the client has closed or half-closed the connection. */
+  readonly hasClientEnded: boolean;
   /** Reports a key that the client has read; `item` is null for a miss. */
   onKeyFetched(key: string, item: FoundItem | null): void;
-  /**
-   * Returns whether the client has closed or half-closed the connection. Only output tells the two apart: a client that
-   * has left responds with a reset, and a later call then closes the connection.
-   */
-  probeEndedClient(): boolean;
   /** Call before an expensive step. */
   continueOrYield(): boolean;
   /** Call after each key of a read. Also flushes the output if it is full. */

@@ -110,8 +110,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** The encoded reply, for the reply shape `fixed`. */
   reply: Buffer = EMPTY_REPLY;
   progress: ReplyProgress | null = null;
-  /** Whether an HTTP listing has written its status line, which can precede its page. */
-  isStatusWritten = false;
+  /** How often an HTTP listing has yielded since its client closed or half-closed the connection. */
+  yieldsSinceClientEnded = 0;
 
   // Its memory.
   heldBytes = 0;
@@ -167,7 +167,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.found = null;
     this.reply = EMPTY_REPLY;
     this.progress = null;
-    this.isStatusWritten = false;
+    this.yieldsSinceClientEnded = 0;
     this.heldBytes = 0;
   }
 
