@@ -17,11 +17,10 @@ import { connectText } from '../support/text-client.ts';
 /** Tests the live page in a real browser, first with a fake cluster feed and then with a real cluster. */
 
 const HOST = '127.0.0.1';
-/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, plus others for manual review. */
+/** `RAFTKV_SCREENSHOTS=1` writes screenshots for checking the layout. The fake figures do not belong in the docs. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
-const FOR_REVIEW = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 3600 };
+const FOR_REVIEW = { widths: [1280, 360], minutes: 10, height: 3600 };
 const SCREENSHOTS = {
-  'live-page': { folder: 'docs/images', widths: [1280], minutes: 10, height: 1540 },
   election: FOR_REVIEW,
   'split-vote': { ...FOR_REVIEW, isSplit: true },
   healing: { ...FOR_REVIEW, isWiped: true },
@@ -283,20 +282,16 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
       (['light', 'dark'] as const).map((colorScheme) => ({ ...picture, name, colorScheme })),
     );
-    it.each(pictures)(
-      '$name, $colorScheme',
-      async ({ name, colorScheme, widths, minutes, folder, height, ...options }) => {
-        const { url } = await openFakePort(minutes, null, options);
-        await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
-        for (const width of widths) {
-          await tab.open(url, { width, height });
-          await page.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
-          await page.getByText('a majority. The entry is now committed').waitFor();
-          const file = widths.length === 1 ? `${name}-${colorScheme}` : `${name}-${width}-${colorScheme}`;
-          await page.screenshot({ path: packageFile(`${folder}/${file}.png`) });
-        }
-      },
-    );
+    it.each(pictures)('$name, $colorScheme', async ({ name, colorScheme, widths, minutes, height, ...options }) => {
+      const { url } = await openFakePort(minutes, null, options);
+      await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
+      for (const width of widths) {
+        await tab.open(url, { width, height });
+        await page.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
+        await page.getByText('a majority. The entry is now committed').waitFor();
+        await page.screenshot({ path: packageFile(`build/pictures/${name}-${width}-${colorScheme}.png`) });
+      }
+    });
   });
 
   it('shows on every node that there was no leader while a majority was frozen', async () => {
