@@ -42,7 +42,7 @@ it.runIf(process.env['RAFTKV_SCREENSHOTS'] === '1')(
     await sleep(STEADY_MS);
 
     await tab.page.getByText('All 3 nodes are serving.').waitFor();
-    expect(await tab.page.locator('.incidents').innerText()).toContain('was elected leader');
+    expect(await tab.page.locator('.incidents').innerText()).toContain(`the connection to node ${leader} was lost`);
     const pictures = { light: await capture(tab.page, 'light'), dark: await capture(tab.page, 'dark') };
     expect(await Promise.race([bench, 'still running'])).toBe('still running');
     for (const [theme, png] of Object.entries(pictures))
