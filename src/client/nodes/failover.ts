@@ -134,7 +134,7 @@ class FailoverSender implements GracefulSender {
         this.#leaveSlowNode();
       },
       hasMoreLines: (request, line) => typeof request !== 'string' && request.hasMoreLines(line),
-      mayStillBeSending: (channel) => this.#mayStillBeSending(channel),
+      mayStillBeSending: (channel) => this.#mayStillBeSending(channel, true),
       onTimeout: (channel, reason) => this.#handleNodeTimeout(channel, reason),
       onNodeFailed: (channel, reason) => this.#handleNodeFailed(channel, reason),
       onNodeSlow: () => this.#leaveSlowNode(),
@@ -258,8 +258,7 @@ class FailoverSender implements GracefulSender {
   #handleResponse(channel: Channel<Call>, call: Call, reply: Reply): void {
     const nowMs = channel.connection.receivedAtMs;
     const responseMs = call.channel === channel ? nowMs - call.sentAtMs : Number.POSITIVE_INFINITY;
-    const silenceMs = nowMs - channel.connection.silentSinceMs;
-    this.#sendTimes[channel.name].record(call.byteLength, channel.bytesInFlight, silenceMs, responseMs);
+    this.#sendTimes[channel.name].record(call.byteLength, channel, responseMs);
     this.#dispatcher.recordResponse(channel, call, nowMs);
     this.#handleCallReply(channel, call, reply);
     this.#dispatcher.dispatch();
@@ -418,7 +417,7 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
-    if (channel.state !== 'retired' && this.#mayStillBeSending(channel)) {
+    if (channel.state !== 'retired' && this.#mayStillBeSending(channel, false)) {
       channel.connection.extendTimeout();
       return;
     }
@@ -431,10 +430,12 @@ class FailoverSender implements GracefulSender {
       this.#channels.dial(channel.name);
   }
 
-  #mayStillBeSending({ name, connection: { oldestRequest, silentSinceMs } }: Channel<Call>): boolean {
+  #mayStillBeSending({ name, connection }: Channel<Call>, answersProbes: boolean): boolean {
+    const { oldestRequest, silentSinceMs } = connection;
     const silenceMs = this.#settings.clock.monotonicMs() - silentSinceMs;
     return (
-      oldestRequest instanceof Call && this.#sendTimes[name].mayStillBeSending(oldestRequest.byteLength, silenceMs)
+      oldestRequest instanceof Call &&
+      this.#sendTimes[name].mayStillBeSending(oldestRequest.byteLength, silenceMs, answersProbes)
     );
   }
 

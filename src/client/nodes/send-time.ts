@@ -6,6 +6,8 @@
  * The evidence is a long silence that ends in a response, even from a node that the client has left. An outage ends
  * that way too, but the next quick response then shows that the link is not the cause.
  */
+import type { Call } from './call.ts';
+import type { Channel } from './channel.ts';
 
 /** A request may take this much longer than the last slow one, because other connections share the link. */
 const SAFETY_FACTOR = 2;
@@ -13,6 +15,8 @@ const SAFETY_FACTOR = 2;
 const BUSY_LINK_BYTES_MIN = 1_000;
 /** The process may also have been suspended. By default, this limit still leaves a call time for another node. */
 const NODE_TIMEOUTS_MAX = 4;
+/** How long a single silence can keep the client on a connection that seems dropped. It may have been a stall. */
+const UNCONFIRMED_MS_MAX = 1_000;
 
 export class SendTime {
   readonly #nodeTimeoutMs: number;
@@ -20,13 +24,19 @@ export class SendTime {
   #longSilenceMs = 0;
   /** The fastest rate observed since that silence. The link is at least this fast. */
   #msPerByte = 0;
+  /** As much of `#msPerByte` as two samples in a row have shown. */
+  #confirmedMsPerByte = 0;
+  /** The silence of the latest large request. Samples do not overlap, so that one stall cannot inflate two. */
+  #sampleMsPerByte = 0;
+  #sampledAtMs = 0;
 
   constructor(nodeTimeoutMs: number) {
     this.#nodeTimeoutMs = nodeTimeoutMs;
   }
 
   /** Call for each response. `responseMs` is infinite if the time of its request is unknown. */
-  record(requestBytes: number, bytesInFlight: number, silenceMs: number, responseMs: number): void {
+  record(requestBytes: number, { bytesInFlight, connection }: Channel<Call>, responseMs: number): void {
+    const silenceMs = connection.receivedAtMs - connection.silentSinceMs;
     const isLong = silenceMs > Math.min(this.#longSilenceMs, this.#nodeTimeoutMs / SAFETY_FACTOR);
     if (bytesInFlight >= BUSY_LINK_BYTES_MIN && isLong) {
       this.#longSilenceMs = silenceMs;
@@ -34,10 +44,18 @@ export class SendTime {
     } else {
       this.#msPerByte = Math.min(this.#msPerByte, responseMs / requestBytes);
     }
+    if (requestBytes < BUSY_LINK_BYTES_MIN || connection.silentSinceMs < this.#sampledAtMs) return;
+    const repeatedMsPerByte = Math.min(this.#sampleMsPerByte, silenceMs / requestBytes);
+    this.#confirmedMsPerByte = Math.min(this.#msPerByte, Math.max(this.#confirmedMsPerByte, repeatedMsPerByte));
+    this.#sampleMsPerByte = silenceMs / requestBytes;
+    this.#sampledAtMs = connection.receivedAtMs;
   }
 
-  mayStillBeSending(requestBytes: number, silenceMs: number): boolean {
+  /** If the node answers probes on other connections, it takes two slow requests to explain a long silence. */
+  mayStillBeSending(requestBytes: number, silenceMs: number, answersProbes: boolean): boolean {
     const expectedMs = Math.min(this.#longSilenceMs, this.#msPerByte * requestBytes);
-    return silenceMs < Math.min(SAFETY_FACTOR * expectedMs, NODE_TIMEOUTS_MAX * this.#nodeTimeoutMs);
+    const confirmedMs = Math.max(UNCONFIRMED_MS_MAX, SAFETY_FACTOR * this.#confirmedMsPerByte * requestBytes);
+    const isTrusted = !answersProbes || silenceMs < confirmedMs;
+    return isTrusted && silenceMs < Math.min(SAFETY_FACTOR * expectedMs, NODE_TIMEOUTS_MAX * this.#nodeTimeoutMs);
   }
 }

@@ -27,6 +27,7 @@ export class ScriptedNode {
   /** `no-leader` answers only greetings. `frozen` and `no-leader` answer the rest when they are `up` again. */
   state: 'up' | 'down' | 'frozen' | 'no-leader' | 'full' | 'denying' = 'up';
   roundTripMs = 0;
+  msPerByte = 0;
   /** The node spends this long on each new connection in turn, even if the client has closed it. */
   handshakeMs = 0;
   handshakesEndAtMs = 0;
@@ -100,7 +101,8 @@ class ScriptedSocket extends EventEmitter {
     if (this.#now() < this.#acceptedAtMs) return;
     for (const { request, sentAtMs } of [...this.#unanswered]) {
       const reply = this.#node.replyTo(request);
-      if (this.destroyed || reply === null || this.#now() < sentAtMs + this.#node.roundTripMs) return;
+      const dueAtMs = sentAtMs + this.#node.roundTripMs + this.#node.msPerByte * request.length;
+      if (this.destroyed || reply === null || this.#now() < dueAtMs) return;
       this.#unanswered.shift();
       this.emit('data', Buffer.from(`${reply}\r\n`));
     }

@@ -21,7 +21,7 @@ async function createSlowNetwork() {
     await timeOf(result);
     return countFailovers() - before;
   }
-  return { nodes, run, step, write, holdWrites, countFailovers, failoversDuring };
+  return { nodes, run, step, timeOf, write, holdWrites, countFailovers, failoversDuring };
 }
 
 it('leaves each node after the node timeout while none responds', async () => {
@@ -57,6 +57,35 @@ it.each([
   const before = countAttempts();
   await failoversDuring(4_000, ms);
   expect(countAttempts() - before).toBe(attempts);
+});
+
+it.each([1_500, 2_500, 4_000])('stops resending after each pause if writes keep taking %i ms', async (ms) => {
+  const { nodes, run, timeOf, write } = await createSlowNetwork();
+  for (const node of nodes) node.msPerByte = ms / 4_000;
+  const countAttempts = () => nodes.flatMap(({ requests }) => requests).filter((each) => each.includes('touch')).length;
+  const writeTwice = async () => {
+    for (let i = 0; i < 2; i++) await run(15_000).then(() => timeOf(write(4_000)));
+  };
+  await writeTwice();
+  const before = countAttempts();
+  await writeTwice();
+  expect(countAttempts() - before).toBe(2);
+});
+
+it.each([
+  { stallMs: 2_000, stalledWrites: 1, quickWrites: 0, bytes: 2_000 },
+  { stallMs: 6_000, stalledWrites: 1, quickWrites: 0, bytes: 2_000 },
+  { stallMs: 6_000, stalledWrites: 3, quickWrites: 0, bytes: 2_000 },
+  { stallMs: 6_000, stalledWrites: 1, quickWrites: 100, bytes: 8_000 },
+])('replaces a dropped connection in about a second after %o', async (row) => {
+  const { nodes, run, timeOf, write, failoversDuring } = await createSlowNetwork();
+  for (const node of nodes) node.roundTripMs = 30;
+  for (let i = 1; i < row.stalledWrites; i++) void write(2_000);
+  await failoversDuring(2_000, row.stallMs);
+  await timeOf(Promise.all(Array.from({ length: row.quickWrites }, () => write(10))));
+  await run(15_000);
+  for (const node of nodes) for (const socket of node.sockets) socket.write = () => {};
+  expect(await timeOf(write(row.bytes))).toBeLessThan(1_250);
 });
 
 it('gives a small write no more time after a slow large one', async () => {
