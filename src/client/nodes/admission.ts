@@ -6,8 +6,9 @@
  *   because the connection is busy meanwhile, and an idle one takes any call.
  * - **Calls are rejected only after the backlog has made one time out.** An estimate alone rejects nothing.
  */
-import type { Call, Priority } from './call.ts';
+import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
+import { CACHED_RESPONSES_MAX } from './session-window.ts';
 
 /** A response is late if it has been queued for this long. */
 const LATE_SHARE_OF_TIMEOUT = 1 / 8;
@@ -25,16 +26,12 @@ const GROWTH_FACTOR_MAX = 2;
 /** Of the mean size of the requests in flight. It bounds how much of a full link tiny calls can take from them. */
 const TINY_SHARE = 1 / 16;
 /** The part of a connection that is reserved for new locks. Their holders need the rest for their work and releases. */
-const LOCK_SHARE = 1 / 2;
-/**
- * The time that a new lock must have left in an overload. No other call needs more, so new locks are rejected before
- * the work and the releases of those that are held, which would waste what they have cost so far.
- */
-const NEW_LOCK_SHARE_OF_TIMEOUT = 3 / 4;
+const LOCK_SHARE = 1 / 3;
 
 type Verdict = 'send' | 'wait' | 'reject';
 
 type Load = Pick<Channel<Call>, 'bytesInFlight'>;
+type LockLoad = Pick<Channel<Call>, 'bytesInFlight' | 'priorityBytesInFlight' | 'priorityRequestsInFlight'>;
 type WaitingCall = Pick<Call, 'priority' | 'deadlineMs' | 'byteLength'>;
 type SentCall = Pick<Call, 'sentAtMs' | 'bytesAhead' | 'byteLength'>;
 
@@ -79,26 +76,17 @@ export class Admission {
     return this.#backlog !== 'late' && bytesInFlight < UNCHECKED_BYTES_MAX && !this.#isOverloaded(nowMs);
   }
 
-  /** @param queuedLockBytes the size of all new locks in the queue */
-  judge(
-    call: WaitingCall,
-    load: Load & Pick<Channel<Call>, 'requestsInFlight'>,
-    queuedLockBytes: number,
-    nowMs: number,
-  ): Verdict {
+  judge(call: WaitingCall, load: LockLoad & Pick<Channel<Call>, 'requestsInFlight'>, nowMs: number): Verdict {
     if (call.priority === 'urgent') return 'send';
     const { bytesInFlight, requestsInFlight } = load;
     const leftMs = call.deadlineMs - nowMs;
-    if (this.rejects(leftMs, nowMs, call.priority)) {
+    if (this.rejects(leftMs, nowMs)) {
       // While larger requests are what makes the responses late, rejecting a tiny one relieves nothing.
       const isTiny = this.#backlog !== 'none' && call.byteLength * requestsInFlight < TINY_SHARE * bytesInFlight;
-      // New locks that arrive too slowly to fill their share are not the excess: something else has held them up.
-      const shareMs = LOCK_SHARE * (this.#timeoutMs - leftMs);
-      const isWithinShare = call.priority === 'reserved' && this.#meter.estimateMs(queuedLockBytes) < shareMs;
       const canFinish = SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs;
-      return (isTiny || isWithinShare) && canFinish ? 'send' : 'reject';
+      return isTiny && canFinish ? 'send' : 'reject';
     }
-    if (bytesInFlight === 0) return 'send';
+    if (bytesInFlight === 0 || (call.priority === 'reserved' && hasLockShareLeft(load))) return 'send';
     const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
     if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#meter.provenBytes) return 'wait';
     const factor = isQueueing ? SAFETY_FACTOR : 1;
@@ -106,19 +94,8 @@ export class Admission {
     return factor * this.#meter.estimateMs(bytesInFlight + ownBytes) <= leftMs ? 'send' : 'wait';
   }
 
-  /**
-   * Whether a new lock may skip the queue: while locks have less in flight than the other calls. In strict order, a
-   * spike of other calls would make a few locks fail. Without the limit, a spike of locks would starve their releases.
-   */
-  mayMoveUp(call: WaitingCall, load: Load & Pick<Channel<Call>, 'priorityBytesInFlight'>, nowMs: number): boolean {
-    return (
-      load.priorityBytesInFlight < LOCK_SHARE * load.bytesInFlight && !this.rejects(call.deadlineMs - nowMs, nowMs)
-    );
-  }
-
-  rejects(leftMs: number, nowMs: number, priority: Priority = 'ordinary'): boolean {
-    const leftMsMin = priority === 'reserved' ? NEW_LOCK_SHARE_OF_TIMEOUT * this.#timeoutMs : this.#meter.neededMs();
-    return this.#isOverloaded(nowMs) && leftMs < leftMsMin;
+  rejects(leftMs: number, nowMs: number): boolean {
+    return this.#isOverloaded(nowMs) && leftMs < this.#meter.neededMs();
   }
 
   /** Whether new calls would have to wait long for requests that have all timed out. */
@@ -151,6 +128,17 @@ export class Admission {
   #isOverloaded(nowMs: number): boolean {
     return nowMs < this.#overloadedUntilMs;
   }
+}
+
+/**
+ * Whether a new lock may skip the queue, so that a spike of other calls does not fail a few locks. A connection is
+ * limited in both bytes and writes. By bytes alone, each large write of a holder would let many new locks pass.
+ */
+export function hasLockShareLeft(load: LockLoad): boolean {
+  return (
+    load.priorityBytesInFlight < LOCK_SHARE * load.bytesInFlight &&
+    load.priorityRequestsInFlight < LOCK_SHARE * CACHED_RESPONSES_MAX
+  );
 }
 
 /** Measures responses, and tells queueing from an outage or a slow link. Only `record` changes the state. */

@@ -16,7 +16,7 @@ export type RequestEffect =
 export type Priority =
   /** Upkeep, which skips the queue and is never rejected. */
   | 'urgent'
-  /** A new lock or ephemeral key. Beyond a reserved share of the connection, it queues and can be rejected. */
+  /** A new lock or ephemeral key. Beyond a reserved share of the connection, it waits for all other calls. */
   | 'reserved'
   | 'ordinary';
 
@@ -93,7 +93,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
   blockedKeyCount = 0;
   // Owned by `SessionWindow`.
   number = 0;
-  // Owned by `PendingCalls` and its queues.
+  // Owned by `PendingCalls`.
   priority: Priority = 'ordinary';
   deadlineMs: number = Number.POSITIVE_INFINITY;
   // Of the latest attempt.
@@ -129,6 +129,11 @@ export class Call implements OrderedCall<Call>, SequencedCall {
 
   get skipsQueue(): boolean {
     return this.priority === 'urgent';
+  }
+
+  /** Ends with the first attempt. Later calls for its keys are then unblocked, and must not overtake a second one. */
+  get isNewLock(): boolean {
+    return this.priority === 'reserved' && this.#attemptCount === 0;
   }
 
   get byteLength(): number {
@@ -178,7 +183,7 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     this.bytesAhead = channel.bytesInFlight;
     channel.bytesInFlight += this.byteLength;
     if (this.priority === 'ordinary') channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
-    else channel.priorityBytesInFlight += this.byteLength;
+    else channel.countPriorityRequest(this.byteLength, 1);
     this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }

@@ -44,6 +44,7 @@ export class Channel<Call> {
   bytesInFlight = 0;
   /** The part of that which is urgent or reserved. */
   priorityBytesInFlight = 0;
+  priorityRequestsInFlight = 0;
   /** When the last ordinary call sent so far times out. The others do not count, because they can skip the queue. */
   lastDeadlineMs = 0;
   #state: ChannelState = 'dialing';
@@ -62,6 +63,12 @@ export class Channel<Call> {
 
   get requestsInFlight(): number {
     return this.connection.pendingCount;
+  }
+
+  /** `change` is 1 for an urgent or reserved request, and -1 for its response. */
+  countPriorityRequest(bytes: number, change: 1 | -1): void {
+    this.priorityBytesInFlight += change * bytes;
+    this.priorityRequestsInFlight += change;
   }
 
   enter(next: ChannelState): void {

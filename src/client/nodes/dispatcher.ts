@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
-import { Admission } from './admission.ts';
+import { Admission, hasLockShareLeft } from './admission.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
 import type { Channels } from './channels.ts';
@@ -50,7 +50,7 @@ export class Dispatcher {
     for (;;) {
       this.#drainQueue(this.#channels.reads);
       this.#drainQueue(this.#channels.writes);
-      // A rejected call frees its keys.
+      // Rejecting a call or sending a new lock frees its keys.
       const unblocked = this.#calls.takeUnblocked();
       if (unblocked.length === 0) return;
       for (const call of unblocked) this.#dispatchOne(call);
@@ -59,7 +59,7 @@ export class Dispatcher {
 
   recordResponse(channel: Channel<Call>, call: Call, nowMs: number): void {
     channel.bytesInFlight -= call.byteLength;
-    if (call.priority !== 'ordinary') channel.priorityBytesInFlight -= call.byteLength;
+    if (call.priority !== 'ordinary') channel.countPriorityRequest(call.byteLength, -1);
     if (channel.state !== 'retired') this.#admissions[channel.name].recordResponse(call, nowMs);
   }
 
@@ -93,7 +93,7 @@ export class Dispatcher {
     if (this.#handshake.isNeededFor(call, channel)) {
       this.#handshake.start(channel);
     } else if (!this.#hasQueue(channel)) {
-      call.startAttempt(channel, this.#clock.monotonicMs());
+      this.#startAttempt(call, channel, this.#clock.monotonicMs());
     } else if (!call.isNumbered) {
       // Only the handshake resends a numbered write, to keep the sequence in order.
       this.#sendOrEnqueue(call, channel);
@@ -116,9 +116,9 @@ export class Dispatcher {
     if (queue.first === undefined || !this.#canSendOn(channel)) return;
     const nowMs = this.#clock.monotonicMs();
     let error: RaftkvError | undefined;
-    const mayMoveUp = (call: Call) => this.#admissions[channel.name].mayMoveUp(call, channel, nowMs);
-    for (let call = queue.next(mayMoveUp); call !== undefined; call = queue.next(mayMoveUp)) {
-      const verdict = this.#admissions[channel.name].judge(call, channel, queue.reservedBytes, nowMs);
+    const next = () => (hasLockShareLeft(channel) ? queue.firstPreferringLocks : queue.first);
+    for (let call = next(); call !== undefined; call = next()) {
+      const verdict = this.#admissions[channel.name].judge(call, channel, nowMs);
       if (verdict === 'reject') {
         error ??= this.#rejectionError(channel);
         this.#admissions[channel.name].recordRejection(channel, nowMs);
@@ -140,6 +140,11 @@ export class Dispatcher {
 
   #send(call: Call, channel: Channel<Call>, nowMs: number): void {
     if (channel.name === 'writes') this.#window.add(call);
+    this.#startAttempt(call, channel, nowMs);
+  }
+
+  #startAttempt(call: Call, channel: Channel<Call>, nowMs: number): void {
+    if (call.isNewLock) this.#calls.unblockAfter(call);
     call.startAttempt(channel, nowMs);
   }
 

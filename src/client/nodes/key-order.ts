@@ -1,6 +1,8 @@
 /** A call that has a place in a `KeyOrder`. Only the order changes these fields. */
 export interface OrderedCall<Call> {
   readonly isRead: boolean;
+  /** Such a call is the first for its keys. It blocks later ones, which would overtake it in the send queue. */
+  readonly isNewLock?: boolean;
   /** `READ_CONNECTION_EPOCH`, or the write epoch at the time of the call. */
   epoch: number;
   /** One group per key, until the call leaves the order. */
@@ -32,7 +34,7 @@ export const READ_CONNECTION_EPOCH = 0;
  * Keeps the calls for each key in the order in which the application made them, although they use several connections.
  * Calls in the same epoch can be pipelined, because a node preserves the order of a connection or session. A read joins
  * the epoch of a pending write to its key. A call waits only for earlier calls for its keys that are in another epoch,
- * or that are themselves waiting for another key.
+ * or that are themselves waiting: for another key, or as a new lock.
  *
  *   get a, get a          set a, get a, set a, get a
  *   epoch READS           write epoch: these wait for the first two reads, and are then pipelined
@@ -50,8 +52,13 @@ export class KeyOrder<Call extends OrderedCall<Call>> {
     });
     call.epoch = call.isRead && !followsWrite ? READ_CONNECTION_EPOCH : writeEpoch;
     call.groups = keys.map((key) => this.#joinGroup(call, key));
-    if (call.blockedKeyCount > 0)
+    if (call.blockedKeyCount > 0 || call.isNewLock)
       for (const group of call.groups) group.blockedCalls = (group.blockedCalls ?? new Set()).add(call);
+  }
+
+  /** Call when a new lock is sent. Returns the calls that may be pipelined after it. */
+  unblockAfter(call: Call): readonly Call[] {
+    return this.#collectUnblockedCalls(call.groups.filter((group) => group.blockedCalls?.delete(call)));
   }
 
   hasCallsFor(keys: readonly string[]): boolean {

@@ -59,6 +59,10 @@ export class PendingCalls {
     this.#keyOrder.enter(call, keys, this.#writeEpoch);
   }
 
+  unblockAfter(newLock: Call): void {
+    for (const next of this.#keyOrder.unblockAfter(newLock)) this.#unblockedCalls.push(next);
+  }
+
   /** Makes new writes wait for pending ones they could overtake: in a new session, or on a new node without one. */
   startWriteEpoch(): void {
     this.#writeEpoch++;

@@ -6,7 +6,7 @@ export interface SequencedCall {
 }
 
 /** The cluster caches this many responses per session, which limits the window from the oldest pending write. */
-const CACHED_RESPONSES_MAX = 256;
+export const CACHED_RESPONSES_MAX = 256;
 
 /**
  * The calls of a session that have no response yet, in the order in which they were sent

@@ -18,6 +18,15 @@ it('keeps most of a burst of large writes in the client until the node answers',
 const TIMEOUT_MS = 800;
 const CALL_BYTES = 100;
 
+function loadOf(bytesInFlight: number, priorityBytesInFlight = 0, priorityRequestsInFlight = 0) {
+  return {
+    bytesInFlight,
+    requestsInFlight: bytesInFlight / CALL_BYTES,
+    priorityBytesInFlight,
+    priorityRequestsInFlight,
+  };
+}
+
 /** Events happen in the order of the method calls, and queries at the time of the last one. */
 class Timeline {
   readonly #admission = new Admission(TIMEOUT_MS);
@@ -65,17 +74,12 @@ class Timeline {
       byteLength,
       priority: skipsQueue ? 'urgent' : 'ordinary',
     } as const;
-    return this.#admission.judge(call, { bytesInFlight, requestsInFlight: bytesInFlight / CALL_BYTES }, 0, this.#nowMs);
+    return this.#admission.judge(call, loadOf(bytesInFlight), this.#nowMs);
   }
 
-  judgeNewLock(leftMs: number, queuedLocks: number): string {
+  judgeNewLock(leftMs: number, load = loadOf(0)): string {
     const call = { deadlineMs: this.#nowMs + leftMs, byteLength: CALL_BYTES, priority: 'reserved' } as const;
-    return this.#admission.judge(
-      call,
-      { bytesInFlight: 0, requestsInFlight: 0 },
-      queuedLocks * CALL_BYTES,
-      this.#nowMs,
-    );
+    return this.#admission.judge(call, load, this.#nowMs);
   }
 
   isClogged(leftMs: number, bytesInFlight: number): boolean {
@@ -180,9 +184,12 @@ describe('a call that is too late for an overload', () => {
 });
 
 describe('a new lock that an overload has held up', () => {
-  it('is sent if few others have arrived meanwhile', () => expect(overloaded().judgeNewLock(400, 3)).toBe('send'));
-  it('is rejected in a spike of locks', () => expect(overloaded().judgeNewLock(400, 30)).toBe('reject'));
-  it('is rejected if it could not finish', () => expect(overloaded().judgeNewLock(10, 3)).toBe('reject'));
+  it('is sent if it can finish', () => expect(overloaded().judgeNewLock(400)).toBe('send'));
+  it('is rejected if it could not finish', () => expect(overloaded().judgeNewLock(10)).toBe('reject'));
+  it('waits for a full connection only if locks have a third of its bytes or writes', () => {
+    const loads = [loadOf(90_000, 29_000, 85), loadOf(90_000, 31_000, 85), loadOf(90_000, 29_000, 86)];
+    expect(loads.map((load) => overloaded().judgeNewLock(800, load))).toEqual(['send', 'wait', 'wait']);
+  });
 });
 
 it('a connection is clogged only if it is late, and has many requests that have all timed out', () => {

@@ -134,6 +134,23 @@ export const overloadScripts: Scripts = {
     s.equal('the loss of the lock', held.signal.reason, undefined);
   },
 
+  async "a burst of locks does not hold up its holders' work or other calls"(s) {
+    const store = await s.warmUp(s.connect());
+    s.link.roundTripMs = 200;
+    const take = s.random.pick([lock, tryLock]);
+    const work: Promise<CallRecord>[] = [];
+    const write = () => {
+      work.push(record(s, store.set('data', 'x')));
+      return work.at(-1);
+    };
+    const calls = range(5 * 256).map((index) => record(s, take(store, `lock:${index}`, { ttlSeconds: 10 }, write)));
+    await s.sleep(100).then(write);
+    await checkNoFailure(s, 'of the burst', calls);
+    await checkNoFailure(s, 'of the writes', work);
+    const longestMs = Math.max(...(await Promise.all(work)).map(({ madeAtMs, endedAtMs }) => endedAtMs - madeAtMs));
+    s.between('the round trips of the slowest write', longestMs / s.link.roundTripMs, 1, 4.5);
+  },
+
   async 'a spike of other calls fails none of a few locks, and a deleted ephemeral key returns'(s) {
     const store = await connectSlowly(s, 20);
     await hold(store, 'up', 'x', { ttlSeconds: 600 });
