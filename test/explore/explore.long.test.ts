@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { allMutants, patched } from '../sim/mutants/all-mutants.ts';
-import knownSeeds from '../sim/mutants/known-seeds.json' with { type: 'json' };
 import { root, writeSources } from '../sim/mutants/patched.ts';
 import { listFindings } from './findings.ts';
 
@@ -39,9 +38,11 @@ it.each([
   const [bugs] = allMutants.filter(({ name }) => name === bug).map(patched);
   writeSources(clone, bugs ?? new Map());
   commit();
-  const explored = run('explore', '--only', only, '--from', `${knownSeeds[bug]}`, '--seeds', '3');
+  const explore = (from: number) => run('explore', '--only', only, '--from', `${from}`, '--seeds', '10');
+  let explored = explore(1);
+  for (let from = 11; explored.status === 0 && from < 1_000; from += 10) explored = explore(from);
   const [saved = '', ...others] = listFindings(join(clone, 'test/explore/open'));
-  expect(saved, `${explored.stderr}Is the known seed of ${bug} outdated?`).toContain(`/${only}-`);
+  expect(saved, explored.stderr).toContain(`/${only}-`);
   expect(explored.status).toBe(1);
   for (const other of others) rmSync(other);
 

@@ -14,14 +14,15 @@ import { temporaryFolder } from '../sim/temporary-folder.ts';
 import { runUnitTests } from '../sim/unit-tests.ts';
 import { runSeeds, type Simulator } from '../sim/workers.ts';
 import { Random } from '../support/random.ts';
-import type { Finding } from './findings.ts';
+import { type Finding, withoutPseudocode } from './findings.ts';
 
 export interface Exploration {
   /** The commit that is being explored. */
   readonly foundIn: string;
   /** Returns null when the exploration is over. */
   nextSeed(): number | null;
-  report(seed: number, finding: Finding): void;
+  /** `check` names what a program or fleet has failed. */
+  report(seed: number, finding: Finding, check?: string): void;
 }
 
 /** Enough to outweigh the start of vitest, and few enough to end soon after the deadline. */
@@ -53,9 +54,9 @@ async function exploreClients({ foundIn, nextSeed, report }: Exploration): Promi
   const folder = temporaryFolder();
   const libraries = await bundleLibraries([CURRENT, ...REFERENCES], folder);
   const path = await bundleSimulator(root, folder);
-  await runOnAllCores({ path, kind: 'comparison', libraries }, nextSeed, (seed, message) => {
+  await runOnAllCores({ path, kind: 'comparison', libraries }, nextSeed, (seed, message, check) => {
     const problem = withoutPseudocode(message);
-    report(seed, { explorer: 'clients', problem, foundIn, against: [...REFERENCES], program: programOf(seed) });
+    report(seed, { explorer: 'clients', problem, foundIn, against: [...REFERENCES], program: programOf(seed) }, check);
   });
 }
 
@@ -63,21 +64,22 @@ async function exploreFleets({ foundIn, nextSeed, report }: Exploration): Promis
   const folder = temporaryFolder();
   const libraries = await bundleFleetBuilds(CURRENT, folder);
   const path = await bundleSimulator(root, folder);
-  await runOnAllCores({ path, kind: 'fleets', libraries }, nextSeed, (seed, message) =>
-    report(seed, { explorer: 'fleets', problem: withoutPseudocode(message), foundIn, fleet: fleetOf(seed) }),
+  await runOnAllCores({ path, kind: 'fleets', libraries }, nextSeed, (seed, message, check) =>
+    report(seed, { explorer: 'fleets', problem: withoutPseudocode(message), foundIn, fleet: fleetOf(seed) }, check),
   );
 }
-
-/** A message ends with a description of the program or fleet. */
-const withoutPseudocode = (message: string) => message.split('\n//')[0] ?? message;
 
 async function runOnAllCores(
   simulator: Simulator,
   nextSeed: () => number | null,
-  onProblem: (seed: number, problem: string) => void,
+  onProblem: (seed: number, problem: string, check: string) => void,
 ): Promise<void> {
   const work = () =>
-    runSeeds(simulator, nextSeed, ({ seed, violation }) => violation && onProblem(seed, violation.message));
+    runSeeds(
+      simulator,
+      nextSeed,
+      ({ seed, violation }) => violation && onProblem(seed, violation.message, violation.check),
+    );
   await Promise.all(Array.from({ length: availableParallelism() }, work));
 }
 

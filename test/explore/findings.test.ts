@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { programOf } from '../sim/comparison/program.ts';
-import { FIXED, type Finding, listFindings, OPEN, readFinding, saveFinding } from './findings.ts';
+import { FIXED, type Finding, KNOWN, listFindings, OPEN, readFinding, saveFinding } from './findings.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-findings-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -19,7 +19,7 @@ it('a generated program is read as it was saved', () => {
 });
 
 it('every saved finding can still be read', () => {
-  expect([OPEN, FIXED].flatMap(listFindings).map(readFinding)).not.toEqual([]);
+  expect([OPEN, KNOWN, FIXED].flatMap(listFindings).map(readFinding)).not.toEqual([]);
 });
 
 it('a saved program that lacks a field is rejected, instead of running as another program', () => {

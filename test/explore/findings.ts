@@ -1,6 +1,6 @@
 /**
- * The findings of exploration, one JSON file each. Those in `open/` block a release, and the gate replays those in
- * `fixed/`.
+ * The findings of exploration, one JSON file each. Those in `open/` block a release (`triage.ts`). The gate checks that
+ * those in `known/` get no worse, and that those in `fixed/` do not return.
  *
  * A seed alone would change its meaning with the generator. So a finding holds its whole program or fleet. The other
  * simulators decide as they run, and so their findings name the commit whose `test/` to use.
@@ -12,6 +12,7 @@ import { programSchema } from '../sim/comparison/program-schema.ts';
 import { fleetSchema } from '../sim/fleets/fleet.ts';
 
 export const OPEN = join(import.meta.dirname, 'open');
+export const KNOWN = join(import.meta.dirname, 'known');
 export const FIXED = join(import.meta.dirname, 'fixed');
 
 const common = {
@@ -28,6 +29,9 @@ const findingSchema = z.discriminatedUnion('explorer', [
 ]);
 
 export type Finding = z.infer<typeof findingSchema>;
+
+/** A message ends with a description of the program or fleet. */
+export const withoutPseudocode = (message: string) => message.split('\n//')[0] ?? message;
 
 /** Returns the paths of the findings in `folder`, which Git drops when it is empty. */
 export function listFindings(folder: string): string[] {

@@ -2,7 +2,7 @@
 import { cpSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { loadComparison } from '../sim/comparison/compare.ts';
-import { bundleLibraries, REFERENCES } from '../sim/comparison/releases.ts';
+import { bundleLibraries, bundleLibrary, REFERENCES } from '../sim/comparison/releases.ts';
 import { showRun } from '../sim/comparison/show-run.ts';
 import { bundleFleetBuilds } from '../sim/fleets/builds.ts';
 import { loadFleets } from '../sim/fleets/run.ts';
@@ -15,36 +15,44 @@ import { outputOf, runUnitTests } from '../sim/unit-tests.ts';
 import { hasCommit } from '../support/releases.ts';
 import type { Finding } from './findings.ts';
 
-export interface ReplayOptions {
+interface ReplayOptions {
   /** Whether to test the source that had the problem, instead of the working tree. */
-  readonly asFound: boolean;
+  readonly asFound?: boolean;
   /** Whether to print the costs of each run of a program, or each turn of a fleet. */
-  readonly verbose: boolean;
+  readonly verbose?: boolean;
+  /** Reports a best-effort weakness only if one of these lacks it. The first is a release, and fleets use no other. */
+  readonly baselines?: readonly string[];
+  /** A copy of the project, which replaces the working tree. */
+  readonly project?: string;
 }
 
 const libraryFolder = temporaryFolder();
 const fleetBuilds = new Map<string, Promise<string[]>>();
 
 /** Returns the problem, or null if it no longer occurs. */
-export async function replay(finding: Finding, { asFound, verbose }: ReplayOptions): Promise<string | null> {
-  if ((asFound || 'seed' in finding) && !hasCommit(finding.foundIn))
+export async function replay(finding: Finding, options: ReplayOptions): Promise<string | null> {
+  const { asFound, verbose, baselines, project: copy } = options;
+  if ((asFound || baselines || 'seed' in finding) && !hasCommit(finding.foundIn))
     return `the commit ${finding.foundIn} is missing. After a rebase, set foundIn to the commit's new hash`;
   if (finding.explorer === 'clients') {
     const { foundIn, against, program } = finding;
     const names = asFound ? [foundIn, ...against] : [CURRENT, ...REFERENCES];
-    const comparison = loadComparison(await bundleLibraries(names, libraryFolder), verbose ? showRun : undefined);
-    return (await outsideMicrotask(() => comparison.replay(program)))?.message ?? null;
+    const libraries = await bundleLibraries([...new Set([...names, ...(baselines ?? [])])], libraryFolder);
+    if (copy) libraries[0] = await bundleLibrary(CURRENT, temporaryFolder(), copy);
+    const comparison = loadComparison(libraries, verbose ? showRun : undefined);
+    return (await outsideMicrotask(() => comparison.replay(program, baselines)))?.message ?? null;
   }
   if (finding.explorer === 'fleets') {
-    const builds = await fleetBuildsOf(asFound ? finding.foundIn : CURRENT);
+    const candidate = asFound ? finding.foundIn : CURRENT;
+    const builds = await (copy ? bundleFleetBuilds(CURRENT, temporaryFolder(), copy) : fleetBuildsOf(candidate));
     const { runFleet } = loadFleets(builds, verbose ? console.log : null);
-    return (await outsideMicrotask(() => runFleet(finding.fleet))).violation?.message ?? null;
+    return (await outsideMicrotask(() => runFleet(finding.fleet, baselines?.[0]))).violation?.message ?? null;
   }
   const project = checkOut(finding.foundIn);
   for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(project, part));
   if (!asFound) {
     rmSync(join(project, 'src'), { recursive: true });
-    cpSync(join(root, 'src'), join(project, 'src'), { recursive: true });
+    cpSync(join(copy ?? root, 'src'), join(project, 'src'), { recursive: true });
   }
   if (finding.explorer !== 'tests') return replaySeed(finding.explorer, finding.seed, project);
   const { totalTests, failures } = await runUnitTests([finding.file], project, finding.seed);

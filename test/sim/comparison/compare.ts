@@ -46,6 +46,7 @@ interface Runner {
 interface Runners {
   readonly candidate: Runner;
   readonly references: readonly Runner[];
+  readonly older: Runner | undefined;
 }
 
 /** `paths` are the bundles of the candidate, and then of the references. */
@@ -72,7 +73,7 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
       return { name, run, runVariant };
     });
     if (candidate === undefined) throw new Error('a comparison needs a candidate');
-    return { candidate, references };
+    return { candidate, references, older: references.find(({ name }) => name === OLDER_CLIENT) };
   }
 
   function runSeed(seed: number): RunResult {
@@ -84,11 +85,15 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
     return { ...emptyRun(seed), counts, violation: findViolation(program, runners, 0) };
   }
 
-  /** Searches harder than `runSeed`, so that a change of timing does not pass for a fix. */
-  function replay(program: Program): RunResult['violation'] {
+  /**
+   * Searches harder than `runSeed`, so that a change of timing does not pass for a fix.
+   * @param against the references from which a regression counts; all by default
+   */
+  function replay(program: Program, against?: readonly string[]): RunResult['violation'] {
     const runners = runnersOf(program);
+    const references = runners.references.filter(({ name }) => against?.includes(name) ?? true);
     for (const schedule of FIRST_SCHEDULES) {
-      const violation = findViolation(program, runners, schedule);
+      const violation = findViolation(program, { ...runners, references }, schedule);
       if (violation !== null) return violation;
     }
     return null;
@@ -98,11 +103,14 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
 }
 
 /** Judges the run under `schedule`, and uses the following schedules to confirm a regression. */
-function findViolation(program: Program, { candidate, references }: Runners, schedule: number): RunResult['violation'] {
+function findViolation(
+  program: Program,
+  { candidate, references, older }: Runners,
+  schedule: number,
+): RunResult['violation'] {
   const violationOf = (check: string, lines: readonly string[]) =>
     lines.length === 0 ? null : { check, message: [...lines, formatProgram(program)].join('\n') };
   // The older clients of a mixed fleet have bugs of their own.
-  const older = references.find(({ name }) => name === OLDER_CLIENT);
   const isInherited = () =>
     program.fleet === 'mixed' &&
     program.clients > 1 &&

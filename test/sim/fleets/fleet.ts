@@ -52,7 +52,7 @@ export const fleetSchema = z.strictObject({
   /** Tickets that have no owner, as after a crash. Only saved fleets have them. */
   abandonedTickets: z.int().optional(),
   /** The release that runs in place of the candidate. Only baselines have one. */
-  standIn: z.enum(STABLE_RELEASES).optional(),
+  standIn: z.enum(NODE_RELEASES).optional(),
 });
 
 export type Fleet = z.infer<typeof fleetSchema>;

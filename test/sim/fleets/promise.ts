@@ -1,5 +1,13 @@
 /** Which members of a fleet the manual promises turns to, and how soon (docs/reference/older-releases.md, Locks). */
-import { CANDIDATE, type Fleet, type Member, QUEUE_RELEASE, STABLE_RELEASES, TICKET_RELEASE } from './fleet.ts';
+import {
+  CANDIDATE,
+  type Fleet,
+  type Member,
+  NODE_RELEASES,
+  QUEUE_RELEASE,
+  STABLE_RELEASES,
+  TICKET_RELEASE,
+} from './fleet.ts';
 
 /** How long a client may wait beyond the time that the other clients need for their turns. */
 const STARVATION_MS = 10_000;
@@ -82,12 +90,7 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
   const own = fleet.members[index] as Member;
   const isSkipped = fleet.members.some((other) => takesTickets(other) && other.roundTripMs < own.roundTripMs);
   // Where the manual warns that older code is unfair, the candidate must only not make that worse.
-  const standIn = STABLE_RELEASES.at(-1);
-  const withLastRelease = Array.from({ length: BASELINE_SCHEDULES }, (_, i) => ({
-    ...fleet,
-    standIn,
-    seed: fleet.seed + i,
-  }));
+  const withLastRelease = withStandIn(fleet, STABLE_RELEASES.at(-1));
   if (finalNodesOf(fleet).includes(QUEUE_RELEASE) && fleet.members.some(takesTickets))
     return [before, ...withLastRelease];
   if (!takesTickets(own) || !isSkipped) return [before];
@@ -100,6 +103,17 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
     }),
   });
   return [before, movedBy(0.8), movedBy(0.9), ...withLastRelease];
+}
+
+/** The fleets that show whether starvation is inherited from `release`. Among stable releases, that is no excuse. */
+export function inheritedBaselinesOf(fleet: Fleet, release: string | undefined): Fleet[] {
+  const standIn = NODE_RELEASES.find((name) => name === release);
+  const releases = [...finalNodesOf(fleet), ...fleet.members.flatMap((member) => releaseOf(member) ?? [])];
+  return standIn === undefined || releases.every(isStable) ? [] : withStandIn(fleet, standIn);
+}
+
+function withStandIn(fleet: Fleet, standIn: Fleet['standIn']): Fleet[] {
+  return Array.from({ length: BASELINE_SCHEDULES }, (_, i) => ({ ...fleet, standIn, seed: fleet.seed + i }));
 }
 
 /** The same fleet when nothing could queue yet. */

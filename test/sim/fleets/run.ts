@@ -22,7 +22,7 @@ import { emptyRun, type RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
 import { CANDIDATE, CLIENT_RELEASES, type Fleet, fleetOf, formatFleet, type Member, NODE_RELEASES } from './fleet.ts';
 import { abandonTickets, createAcquire, type Library, RETRY_DELAY_MS } from './members.ts';
-import { baselinesOf, type Party, partiesOf, waitMsMaxOf } from './promise.ts';
+import { baselinesOf, inheritedBaselinesOf, type Party, partiesOf, waitMsMaxOf } from './promise.ts';
 
 /** A run ends when each party has had this many turns since all members started. The first ones may be luck. */
 const TURNS_WANTED = 5;
@@ -50,13 +50,15 @@ export function loadFleets(paths: readonly string[], onTrace: ((line: string) =>
     return { end, violation: world.violation };
   }
 
-  const starvedBefore = (fleet: Fleet, party: Party) =>
-    baselinesOf(fleet, party).some((baseline) => run(baseline, [party], null).end === party);
-
-  function runFleet(fleet: Fleet): RunResult {
+  /** With `lastRelease`, it reports only what blocks a release. */
+  function runFleet(fleet: Fleet, lastRelease?: string): RunResult {
+    const starvedBefore = (party: Party) =>
+      [...inheritedBaselinesOf(fleet, lastRelease), ...(party.isUnconditional ? [] : baselinesOf(fleet, party))].some(
+        (baseline) => run(baseline, [party], null).end === party,
+      );
     for (let parties = partiesOf(fleet); parties.length > 0; ) {
       const { end, violation } = run(fleet, parties);
-      if (typeof end === 'object' && !end.isUnconditional && starvedBefore(fleet, end)) {
+      if (typeof end === 'object' && starvedBefore(end)) {
         parties = parties.filter((party) => party !== end);
         continue;
       }

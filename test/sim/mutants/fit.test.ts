@@ -1,6 +1,7 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { FIXED } from '../../explore/findings.ts';
 import { nextRelease } from '../../releases/next.ts';
 import { allMutants, changesOf, patched } from './all-mutants.ts';
 import { changed, root } from './patched.ts';
@@ -10,6 +11,10 @@ describe('mutants', () => {
   it('have unique names', () => {
     const names = allMutants.map(({ name }) => name);
     expect(new Set(names).size).toBe(names.length);
+  });
+
+  it('name only findings that are saved', () => {
+    expect(allMutants.filter(({ finding }) => finding && !existsSync(join(FIXED, finding)))).toEqual([]);
   });
 
   it.each(allMutants.map((mutant) => [mutant.name, mutant] as const))('%s changes the source', (_, mutant) => {

@@ -1,8 +1,10 @@
 import { createHash } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { FIXED, readFinding } from '../../explore/findings.ts';
+import { replay } from '../../explore/replay.ts';
 import { bundleSimulator } from '../bundle.ts';
 import { bundleLibrary } from '../comparison/releases.ts';
 import { bundleFleetBuilds } from '../fleets/builds.ts';
@@ -16,12 +18,12 @@ import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
 
 /**
- * npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J] [--record]
+ * npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J]
  *
- * Plants each bug in a copy of the source, and verifies that the simulator, or the unit test that the mutant names,
- * detects it. An undetected bug means that the simulator lacks a fault or a check. The production code is not changed.
+ * Plants each bug in a copy of the source, and verifies that the simulator, or the test or saved finding that the
+ * mutant names, detects it. An undetected bug means that the simulator lacks a fault or a check.
  *
- * The seed that last detected a bug is tried first. `--record` updates those seeds in known-seeds.json.
+ * The seed that last detected a bug is tried first. Those seeds are only a cache, which Git ignores.
  */
 const { values: options } = parseArgs({
   options: {
@@ -30,7 +32,6 @@ const { values: options } = parseArgs({
     seeds: { type: 'string', default: '5000' },
     from: { type: 'string', default: '1' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
-    record: { type: 'boolean', default: false },
   },
 });
 
@@ -44,8 +45,10 @@ interface Finding {
   readonly check: string;
 }
 
-const KNOWN_SEEDS_FILE = join(import.meta.dirname, 'known-seeds.json');
-const knownSeeds: Record<string, number> = JSON.parse(readFileSync(KNOWN_SEEDS_FILE, 'utf8'));
+const KNOWN_SEEDS_FILE = join(root, 'build/planted-bug-seeds.json');
+const knownSeeds: Record<string, number> = existsSync(KNOWN_SEEDS_FILE)
+  ? JSON.parse(readFileSync(KNOWN_SEEDS_FILE, 'utf8'))
+  : {};
 
 const only = options.only === '' ? null : options.only.split(',');
 const named = allMutants.filter(({ name }) => only?.includes(name) ?? true);
@@ -86,7 +89,7 @@ async function work(): Promise<void> {
   for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
     const finding = await hunt(mutant, copy);
     findings.push(finding);
-    if (options.record && finding.seed !== undefined) recordSeed(mutant, finding.seed);
+    if (finding.seed !== undefined) recordSeed(mutant, finding.seed);
     process.stderr.write(`${line(finding)}\n`);
   }
 }
@@ -109,6 +112,7 @@ type Outcome = Omit<Finding, 'mutant'>;
 
 async function tryOut(mutant: Mutant, folder: string): Promise<Outcome> {
   await checkTypes(mutant, folder);
+  if (mutant.finding !== undefined) return foundByFinding(mutant.finding, folder);
   return mutant.test === undefined ? firstViolation(folder, seedsFor(mutant), mutant) : foundBy(mutant.test, folder);
 }
 
@@ -120,8 +124,8 @@ function seedsFor({ name }: Mutant): number[] {
 
 function recordSeed(mutant: Mutant, seed: number): void {
   knownSeeds[mutant.name] = seed;
-  const names = allMutants.filter(({ test }) => test === undefined).map(({ name }) => name);
-  writeFileSync(KNOWN_SEEDS_FILE, `${JSON.stringify(knownSeeds, names.sort(), 2)}\n`);
+  mkdirSync(dirname(KNOWN_SEEDS_FILE), { recursive: true });
+  writeFileSync(KNOWN_SEEDS_FILE, JSON.stringify(knownSeeds));
 }
 
 /**
@@ -144,6 +148,12 @@ async function foundBy(test: string, folder: string): Promise<Outcome> {
   const { failedTests, totalTests } = await runUnitTests([test, '--bail=1'], folder);
   if (totalTests === 0) throw new Error(`${test} has no tests`);
   return failedTests > 0 ? { seeds: 1, check: test } : { seeds: null, check: '' };
+}
+
+async function foundByFinding(name: string, project: string): Promise<Outcome> {
+  const finding = readFinding(join(FIXED, name));
+  if ((await replay(finding, {})) !== null) throw new Error(`${name} fails without a fault`);
+  return (await replay(finding, { project })) === null ? { seeds: null, check: '' } : { seeds: 1, check: name };
 }
 
 async function firstViolation(folder: string, seeds: readonly number[], mutant?: Mutant): Promise<Outcome> {

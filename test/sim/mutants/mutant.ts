@@ -10,6 +10,8 @@ export type Mutant = Change & {
    * state in which the guard matters.
    */
   readonly test?: string;
+  /** The name of a file in test/explore/fixed that detects the bug, if generated cases do so too rarely. */
+  readonly finding?: string;
   /**
    * Set if detection requires a mixed-version cluster: whether both versions have the bug, or only the newer one. In
    * the latter case, the change applies to the newer version's source.
