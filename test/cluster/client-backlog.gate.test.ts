@@ -39,6 +39,16 @@ it("in a burst of locks, the holders' work goes before new locks", async () => {
   expect(workingMax).toBeLessThan(3 * WRITES_IN_FLIGHT_MAX);
 });
 
+it('new locks get their share beside a backlog of much smaller writes', async () => {
+  const store = connectPatiently(clientOptions());
+  onTestFinished(() => store.close());
+  let written = 0;
+  const writes = Array.from({ length: 8 * WRITES_IN_FLIGHT_MAX }, () => store.delete('n').then(() => written++));
+  await Promise.all(Array.from({ length: WRITES_IN_FLIGHT_MAX }, (_, index) => lock(store, `share:${index}`, TTL)));
+  expect(written).toBeLessThan(6 * WRITES_IN_FLIGHT_MAX);
+  await Promise.all(writes);
+});
+
 /** A client whose clock a test can advance, and whose connections it can break. */
 function connectWithFaults(probeDelayMs: number) {
   const faults = { skippedMs: 0, sockets: [] as Socket[] };

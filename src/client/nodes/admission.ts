@@ -31,7 +31,10 @@ const LOCK_SHARE = 1 / 3;
 type Verdict = 'send' | 'wait' | 'reject';
 
 type Load = Pick<Channel<Call>, 'bytesInFlight'>;
-type LockLoad = Pick<Channel<Call>, 'bytesInFlight' | 'priorityBytesInFlight' | 'priorityRequestsInFlight'>;
+type LockLoad = Pick<
+  Channel<Call>,
+  'bytesInFlight' | 'priorityBytesInFlight' | 'requestsInFlight' | 'priorityRequestsInFlight'
+>;
 type WaitingCall = Pick<Call, 'priority' | 'deadlineMs' | 'byteLength'>;
 type SentCall = Pick<Call, 'sentAtMs' | 'bytesAhead' | 'byteLength'>;
 
@@ -76,7 +79,7 @@ export class Admission {
     return this.#backlog !== 'late' && bytesInFlight < UNCHECKED_BYTES_MAX && !this.#isOverloaded(nowMs);
   }
 
-  judge(call: WaitingCall, load: LockLoad & Pick<Channel<Call>, 'requestsInFlight'>, nowMs: number): Verdict {
+  judge(call: WaitingCall, load: LockLoad, nowMs: number): Verdict {
     if (call.priority === 'urgent') return 'send';
     const { bytesInFlight, requestsInFlight } = load;
     const leftMs = call.deadlineMs - nowMs;
@@ -86,7 +89,7 @@ export class Admission {
       const canFinish = SAFETY_FACTOR * this.#meter.estimateMs(bytesInFlight) <= leftMs;
       return isTiny && canFinish ? 'send' : 'reject';
     }
-    if (bytesInFlight === 0 || (call.priority === 'reserved' && hasLockShareLeft(load))) return 'send';
+    if (bytesInFlight === 0 || (call.priority === 'reserved' && hasLockBytesLeft(load))) return 'send';
     const isQueueing = this.#isOverloaded(nowMs) || this.#backlog !== 'none';
     if (isQueueing && bytesInFlight > GROWTH_FACTOR_MAX * this.#meter.provenBytes) return 'wait';
     const factor = isQueueing ? SAFETY_FACTOR : 1;
@@ -131,14 +134,16 @@ export class Admission {
 }
 
 /**
- * Whether a new lock may skip the queue, so that a spike of other calls does not fail a few locks. A connection is
- * limited in both bytes and writes. By bytes alone, each large write of a holder would let many new locks pass.
+ * Whether a new lock may skip the queue, so that a spike of other calls does not fail a few locks. By bytes alone, tiny
+ * calls would let too few locks pass, and the holders' large writes so many that they fill the session's window.
  */
 export function hasLockShareLeft(load: LockLoad): boolean {
-  return (
-    load.priorityBytesInFlight < LOCK_SHARE * load.bytesInFlight &&
-    load.priorityRequestsInFlight < LOCK_SHARE * CACHED_RESPONSES_MAX
-  );
+  const requests = hasLockBytesLeft(load) ? CACHED_RESPONSES_MAX : load.requestsInFlight;
+  return load.priorityRequestsInFlight < LOCK_SHARE * requests;
+}
+
+function hasLockBytesLeft({ priorityBytesInFlight, bytesInFlight }: LockLoad): boolean {
+  return priorityBytesInFlight < LOCK_SHARE * bytesInFlight;
 }
 
 /** Measures responses, and tells queueing from an outage or a slow link. Only `record` changes the state. */

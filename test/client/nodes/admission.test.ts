@@ -18,12 +18,12 @@ it('keeps most of a burst of large writes in the client until the node answers',
 const TIMEOUT_MS = 800;
 const CALL_BYTES = 100;
 
-function loadOf(bytesInFlight: number, priorityBytesInFlight = 0, priorityRequestsInFlight = 0) {
+function loadOf(bytesInFlight: number, priorityBytesInFlight = 0) {
   return {
     bytesInFlight,
     requestsInFlight: bytesInFlight / CALL_BYTES,
     priorityBytesInFlight,
-    priorityRequestsInFlight,
+    priorityRequestsInFlight: 0,
   };
 }
 
@@ -186,9 +186,9 @@ describe('a call that is too late for an overload', () => {
 describe('a new lock that an overload has held up', () => {
   it('is sent if it can finish', () => expect(overloaded().judgeNewLock(400)).toBe('send'));
   it('is rejected if it could not finish', () => expect(overloaded().judgeNewLock(10)).toBe('reject'));
-  it('waits for a full connection only if locks have a third of its bytes or writes', () => {
-    const loads = [loadOf(90_000, 29_000, 85), loadOf(90_000, 31_000, 85), loadOf(90_000, 29_000, 86)];
-    expect(loads.map((load) => overloaded().judgeNewLock(800, load))).toEqual(['send', 'wait', 'wait']);
+  it('waits for a full connection only if locks have a third of its bytes', () => {
+    const loads = [loadOf(90_000, 29_000), loadOf(90_000, 31_000)];
+    expect(loads.map((load) => overloaded().judgeNewLock(800, load))).toEqual(['send', 'wait']);
   });
 });
 

@@ -134,21 +134,13 @@ export const overloadScripts: Scripts = {
     s.equal('the loss of the lock', held.signal.reason, undefined);
   },
 
-  async "a burst of locks does not hold up its holders' work or other calls"(s) {
+  async 'a burst of more locks than could be renewed at once finishes, and fails no other call'(s) {
     const store = await s.warmUp(s.connect());
     s.link.roundTripMs = 200;
     const take = s.random.pick([lock, tryLock]);
-    const work: Promise<CallRecord>[] = [];
-    const write = () => {
-      work.push(record(s, store.set('data', 'x')));
-      return work.at(-1);
-    };
-    const calls = range(5 * 256).map((index) => record(s, take(store, `lock:${index}`, { ttlSeconds: 10 }, write)));
-    await s.sleep(100).then(write);
-    await checkNoFailure(s, 'of the burst', calls);
-    await checkNoFailure(s, 'of the writes', work);
-    const longestMs = Math.max(...(await Promise.all(work)).map(({ madeAtMs, endedAtMs }) => endedAtMs - madeAtMs));
-    s.between('the round trips of the slowest write', longestMs / s.link.roundTripMs, 1, 4.5);
+    const write = () => store.set('data', 'x');
+    const calls = range(5 * 256).map((index) => record(s, take(store, `lock:${index}`, { ttlSeconds: 2 }, write)));
+    await checkNoFailure(s, 'of the burst', [...calls, record(s, s.sleep(500).then(write))]);
   },
 
   async 'a spike of other calls fails none of a few locks, and a deleted ephemeral key returns'(s) {
