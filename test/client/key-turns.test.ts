@@ -66,6 +66,17 @@ describe('conflicting transactions of one client', () => {
     expect(await store.get('other')).toBe('5');
   });
 
+  it('do not make the writer of a key that they only read wait for their whole queue', async () => {
+    const { store } = await setUp();
+    await store.set('price', '1');
+    const prices = await times(40, async () => {
+      const [price, ticket] = await store.transact(({ get, incr }) => Promise.all([get('price'), incr('sold')]));
+      if (ticket === 5n) await store.transact(({ incr }) => incr('price'));
+      return price;
+    });
+    expect(prices.filter((price) => price === '1').length).toBeLessThanOrEqual(20);
+  });
+
   it('wait for a hung one only until it overruns its turn, or until they are aborted', async () => {
     const { store, advance } = await setUp();
     await hangInTurn(store);

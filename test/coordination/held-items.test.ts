@@ -111,8 +111,8 @@ describe('the locks of a client', () => {
     sockets.at(-1)?.destroy();
     while (last.status === 'connected') await turn();
     await store.delete('job');
-    time.advance(POLL_MS);
-    expect(await aborted(lock?.signal)).toMatchObject({ code: 'LOCK_LOST' });
+    await awaitCalls(() => time.advance(POLL_MS));
+    expect(lock?.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
   });
 
   it("leave alone another holder's item that has the same cas unique", async () => {
@@ -135,6 +135,19 @@ describe('the locks of a client', () => {
     await send(DELETE);
     await poll();
     expect(lock?.signal.aborted).toBe(true);
+  });
+
+  it('notice a change once a key that was denied may be read again', async () => {
+    const { store, time, send, poll } = await newHolder();
+    const getMany = vi.fn(store.getMany).mockRejectedValueOnce(new RaftkvError('ACCESS_REFUSED', 'denied'));
+    const lock = await takeLock({ ...store, getMany }, 'job', TTL, time.clock);
+    // The attempt to subscribe ends first. Its failure would restart the polling.
+    await awaitCalls(() => time.advanceToNextTimer());
+    await send(DELETE);
+    await poll();
+    expect(lock?.signal.aborted).toBe(false);
+    await poll();
+    expect(lock?.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
   });
 
   it('share one read per poll through a wrapper, and only the changed one is lost', async () => {

@@ -169,6 +169,16 @@ describe('a lock', () => {
     expect([lock.signal.reason.code, lock.signal.reason.cause]).toEqual(['LOCK_LOST', undefined]);
   });
 
+  it('is renewed in time after a write that took most of its TTL', async () => {
+    const store = await newLibraryClient();
+    const time = createManualClock();
+    const slow: Client = { ...store, add: (...args) => store.add(...args).finally(() => time.advance(70_000)) };
+    const lock = await takeLock(slow, 'job', TTL, time.clock);
+    for (let i = 0; i < 4; i++) await awaitCalls(() => time.advance(10_000));
+    expect(lock?.signal.aborted).toBe(false);
+    await lock?.release();
+  });
+
   describe('whose write takes its whole TTL', () => {
     async function tryWithSlowWrites(slowCount: number) {
       const store = await newLibraryClient();
@@ -195,6 +205,18 @@ describe('a lock', () => {
       await expect(taking).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
       expect(await store.get('job')).toBeNull();
     });
+  });
+
+  it('is held if its write times out, and takes effect only just before the next write', async () => {
+    const store = await newLibraryClient();
+    const add = vi.fn(store.add).mockImplementationOnce(async (...delayed) => {
+      add.mockImplementationOnce((...next) => store.add(...delayed).then(() => store.add(...next)));
+      throw new RaftkvError('OUTCOME_UNKNOWN', 'no answer');
+    });
+    const lock = await tryLock({ ...store, add }, 'job', TTL);
+    expect(lock).not.toBeNull();
+    await lock?.release();
+    expect(await store.get('job')).toBeNull();
   });
 
   it.each(['has', 'has not'])('is held after an unknown outcome of a write that %s taken effect', async (effect) => {

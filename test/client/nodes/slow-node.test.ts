@@ -75,6 +75,14 @@ describe('a client with a slow node', () => {
     expect(events.join()).not.toContain('error');
   });
 
+  it('does not resend a read between two writes of its key, which could then see the later one', async () => {
+    const { nodes, sender, incr, timeOf, moves } = startClient(100, 0, 0);
+    const read = () => sender.send(['n'], Buffer.from('get n\r\n'), 'read');
+    for (let i = 0; i < 80; i++) await timeOf(Promise.all([incr(), read(), incr()]));
+    const reads = nodes.flatMap(({ requests }) => requests).filter((request) => request.includes('get n'));
+    expect([reads.length, moves().length]).toEqual([80, 1]);
+  });
+
   it('closes its probes when it is closed during a comparison', async () => {
     const { nodes, sender, work, timeOf } = startClient(100, 0);
     await work(1_500);

@@ -57,7 +57,7 @@ export const callMutants: readonly Mutant[] = [
         void Turn.whenFinished([turn]).then(() => queue.isEmpty && this.#queues.delete(read));
       }
       return turn;`,
-    applications: true,
+    test: 'test/client/key-turns.test.ts',
   },
   {
     name: 'new-transaction-overtakes-turns',

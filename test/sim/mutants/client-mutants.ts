@@ -44,7 +44,7 @@ export const clientMutants: readonly Mutant[] = [
     within: 'handleSessionReply',
     find: 'defer(() => (channel.sessionRetryAtMs = 0));',
     replace: 'defer(() => {});',
-    applications: true,
+    test: 'test/client/sessions.test.ts',
   },
   {
     name: 'drain-timer-outlives-connection',
@@ -80,6 +80,6 @@ export const clientMutants: readonly Mutant[] = [
     within: '#leaveSlowNode',
     find: 'this.#calls.hasInFlightOn(channel)',
     replace: 'channel === null',
-    applications: true,
+    test: 'test/client/nodes/slow-node.test.ts',
   },
 ];

@@ -43,7 +43,7 @@ export const coordinationMutants: readonly Mutant[] = [
     within: '#poll',
     find: 'if (half > 0)',
     replace: 'if (half === 0) for (const held of items) this.#setPolled(held, false); else',
-    applications: true,
+    test: 'test/coordination/held-items.test.ts',
   },
   {
     name: 'lost-subscription-not-polled',
@@ -52,7 +52,7 @@ export const coordinationMutants: readonly Mutant[] = [
     within: 'watch',
     find: 'this.#setPolled(held, !isIntact);',
     replace: 'if (item !== undefined) this.#setPolled(held, !isIntact);',
-    applications: true,
+    test: 'test/coordination/held-items.test.ts',
   },
   {
     name: 'overwritten-item-counts-as-held',
@@ -100,7 +100,7 @@ export const coordinationMutants: readonly Mutant[] = [
     within: '#startTimers',
     find: 'at(sentMs + renewalIntervalMs(ttlSeconds),',
     replace: 'clock.after(renewalIntervalMs(ttlSeconds),',
-    applications: true,
+    test: 'test/coordination/lock.test.ts',
   },
   {
     name: 'try-lock-ignores-signal',
@@ -213,7 +213,7 @@ export const coordinationMutants: readonly Mutant[] = [
     within: 'createItem',
     find: 'repeated = client.add(key, value.toString(), { ttlSeconds });',
     replace: '',
-    applications: true,
+    test: 'test/coordination/lock.test.ts',
   },
   {
     name: 'failed-release-fails-work',
