@@ -184,7 +184,8 @@ export class Call implements OrderedCall<Call>, SequencedCall {
     channel.bytesInFlight += this.byteLength;
     if (this.priority === 'ordinary') channel.lastDeadlineMs = Math.max(channel.lastDeadlineMs, this.deadlineMs);
     else channel.countPriorityRequest(this.byteLength, 1);
-    this.options.onAttempt?.(++this.#attemptCount, this.changesData, channel.node.label);
+    this.#attemptCount++;
+    this.options.onAttempt?.(this.#attemptCount, this.changesData, channel.node.label);
     channel.connection.send(this, this.#encode());
   }
 
