@@ -8,7 +8,7 @@ require_tools() {
   $allows_missing_tools && return
   # Tests fail instead of being skipped if there is no pseudo-terminal, or if npm cannot install a package.
   export REQUIRE_TERMINAL=1 REQUIRE_PACKAGES=1
-  has_kubectl || command -v micromamba >/dev/null ||
+  ! lacks_kubectl || command -v micromamba >/dev/null ||
     refuse 'Some tests need a recent kubectl. Install it, or micromamba to install it with.' \
       'To skip those tests instead, pass --allow-missing-tools.'
   if ! $installs_tools; then
@@ -23,53 +23,56 @@ require_tools() {
 
 provide_tools() {
   if $installs_tools; then check 'install tools' install_tools; fi
-  if ! has_kubectl && command -v micromamba >/dev/null; then check 'install kubectl' install_kubectl; fi
+  if lacks_kubectl && command -v micromamba >/dev/null; then check 'install kubectl' install_kubectl; fi
 }
 
-# Old versions, such as Debian 12's, cannot build the Kubernetes overlays, and report no Kustomize version.
-has_kubectl() {
-  kubectl version --client --kubeconfig=/dev/null 2>/dev/null | grep Kustomize >/dev/null
+# A long test builds the Kubernetes overlays. Old versions, such as Debian 12's, cannot, and report no Kustomize version.
+lacks_kubectl() {
+  $is_full && ! kubectl version --client --kubeconfig=/dev/null 2>/dev/null | grep Kustomize >/dev/null
 }
 
-# Prints the Debian packages of the tools that some tests need, and that are missing.
+# Prints the Debian packages of the tools that this run's tests need, and that are missing.
 missing_tools() {
   local missing=() PATH=$PATH:/usr/sbin
   command -v curl >/dev/null || missing+=(curl)
   command -v openssl >/dev/null || missing+=(openssl)
-  command -v memccapable >/dev/null || missing+=(libmemcached-tools libsasl2-modules)
-  php --ri memcached &>/dev/null || missing+=(php-cli php-memcached)
-  /usr/bin/python3 -c 'import pylibmc' 2>/dev/null || missing+=(python3-pylibmc)
-  /usr/bin/python3 -c 'import django, pymemcache' 2>/dev/null || missing+=(python3-django python3-pymemcache)
-  /usr/bin/python3 -c 'import tooz' 2>/dev/null || missing+=(python3-tooz)
   /usr/bin/python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests)
   /usr/bin/python3 -c 'import gevent' 2>/dev/null || missing+=(python3-gevent)
-  command -v setcap >/dev/null || missing+=(libcap2-bin)
   command -v gunicorn >/dev/null || missing+=(gunicorn)
   command -v nginx >/dev/null || missing+=(nginx-light)
   command -v haproxy >/dev/null || missing+=(haproxy)
-  ! $is_full || command -v go >/dev/null || missing+=(golang-go)
-  [ -d /usr/share/php/Symfony/Component/Lock ] || missing+=(php-symfony-cache php-symfony-lock)
-  command -v zabbix_agent2 >/dev/null || missing+=(zabbix-agent2)
   command -v ps >/dev/null || missing+=(procps)
   command -v script >/dev/null || missing+=(bsdutils)
   command -v nc >/dev/null || missing+=(netcat-openbsd)
   command -v memcached >/dev/null || missing+=(memcached)
   command -v ip >/dev/null || missing+=(iproute2)
-  command -v systemd-analyze >/dev/null || missing+=(systemd)
   command -v mkfs.xfs >/dev/null || missing+=(xfsprogs)
   command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
-  command -v strace >/dev/null || missing+=(strace)
-  command -v nutcracker >/dev/null || missing+=(nutcracker)
   command -v jq >/dev/null || missing+=(jq)
-  command -v redis-server >/dev/null || missing+=(redis-server)
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)
   command -v mandoc >/dev/null || missing+=(mandoc)
   command -v groff >/dev/null || missing+=(groff-base)
   command -v promtool >/dev/null || missing+=(prometheus)
-  command -v wine >/dev/null || missing+=(wine wine64)
   command -v chromium >/dev/null || missing+=(chromium)
-  [ -x /usr/lib/nagios/plugins/check_memcached ] || missing+=(monitoring-plugins-contrib)
+  # Only long tests use these.
+  if $is_full; then
+    command -v memccapable >/dev/null || missing+=(libmemcached-tools libsasl2-modules)
+    php --ri memcached &>/dev/null || missing+=(php-cli php-memcached)
+    /usr/bin/python3 -c 'import pylibmc' 2>/dev/null || missing+=(python3-pylibmc)
+    /usr/bin/python3 -c 'import django, pymemcache' 2>/dev/null || missing+=(python3-django python3-pymemcache)
+    /usr/bin/python3 -c 'import tooz' 2>/dev/null || missing+=(python3-tooz)
+    command -v setcap >/dev/null || missing+=(libcap2-bin)
+    command -v go >/dev/null || missing+=(golang-go)
+    [ -d /usr/share/php/Symfony/Component/Lock ] || missing+=(php-symfony-cache php-symfony-lock)
+    command -v zabbix_agent2 >/dev/null || missing+=(zabbix-agent2)
+    command -v systemd-analyze >/dev/null || missing+=(systemd)
+    command -v strace >/dev/null || missing+=(strace)
+    command -v nutcracker >/dev/null || missing+=(nutcracker)
+    command -v redis-server >/dev/null || missing+=(redis-server)
+    command -v wine >/dev/null || missing+=(wine wine64)
+    [ -x /usr/lib/nagios/plugins/check_memcached ] || missing+=(monitoring-plugins-contrib)
+  fi
   echo "${missing[*]-}"
 }
 

@@ -18,6 +18,10 @@ jobs:
   linux:
     name: Gate
     runs-on: ubuntu-latest
+    # Debian 12. .ci/prepare-container explains the image and the options.
+    container:
+      image: node:24-bookworm
+      options: --init --privileged --tmpfs /dev/shm:exec,size=4g --volume /tmp
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v5
@@ -25,12 +29,8 @@ jobs:
           # Compatibility tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
-      # The tests that cut power or create namespaces need root.
-      - run: sudo env "PATH=$PATH" .ci/run
+      - run: .ci/prepare-container
+      - run: .ci/run
 
   test:
     name: Test on ${{ matrix.os }}

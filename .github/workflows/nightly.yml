@@ -13,6 +13,10 @@ jobs:
   full:
     name: Full tier, ${{ matrix.part }}
     runs-on: ubuntu-latest
+    # Debian 12. .ci/prepare-container explains the image and the options.
+    container: &debian
+      image: node:24-bookworm
+      options: --init --privileged --tmpfs /dev/shm:exec,size=4g --volume /tmp
     timeout-minutes: 40
     strategy:
       fail-fast: false
@@ -24,16 +28,17 @@ jobs:
           # Compatibility tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - run: .ci/prepare-container
+      # Debian's kubectl is too old.
+      - uses: azure/setup-kubectl@v4
         with:
-          node-version: 24
-          cache: npm
-      # The tests that cut power or create namespaces need root.
-      - run: sudo env "PATH=$PATH" .ci/run --full ${{ matrix.part }}
+          version: v1.34.3
+      - run: .ci/run --full ${{ matrix.part }}
 
   explore:
     name: Explore with fresh seeds
     runs-on: ubuntu-latest
+    container: *debian
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
@@ -41,22 +46,21 @@ jobs:
           # The comparison of clients builds earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
+      - run: .ci/prepare-container
       - run: npm ci
       - run: npm run explore -- --minutes 120 --out build/findings
-      # Commit these files to test/explore/open.
+      # Commit these files to test/explore. Those in open/ fail the job, and those in known/ do not.
       - uses: actions/upload-artifact@v6
-        if: failure()
+        if: always()
         with:
           name: findings
           path: build/findings
+          if-no-files-found: ignore
 
   planted-bugs:
     name: Planted bugs
     runs-on: ubuntu-latest
+    container: *debian
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
@@ -64,16 +68,14 @@ jobs:
           # The comparison of clients builds earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
+      - run: .ci/prepare-container
       - run: npm ci
       - run: npm run sim:mutants
 
   hosts:
     name: Hosts
     runs-on: ubuntu-latest
+    container: *debian
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
@@ -81,28 +83,23 @@ jobs:
           # The test builds the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
+      - run: .ci/prepare-container
       - run: |
-          sudo apt-get update
-          sudo apt-get install -y --no-install-recommends debootstrap debian-archive-keyring systemd-container iproute2
+          apt-get update
+          apt-get install -y --no-install-recommends debootstrap debian-archive-keyring systemd-container iproute2
       - run: npm ci
-      - run: sudo env "PATH=$PATH" REQUIRE_HOSTS=1 npm run test:hosts
+      - run: REQUIRE_HOSTS=1 npm run test:hosts
 
   soak:
     name: Soak test
     runs-on: ubuntu-latest
+    container: *debian
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
+      - run: .ci/prepare-container
       - run: npm ci
       # Outlasts the one-hour timers.
       - run: npm run soak -- --minutes 90 --out build/soak/nightly
@@ -115,15 +112,13 @@ jobs:
   audit:
     name: Audit the bundled libraries
     runs-on: ubuntu-latest
+    container: *debian
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          cache: npm
+      - run: .ci/prepare-container
       - uses: actions/setup-go@v6
         with:
           go-version: stable
