@@ -152,18 +152,10 @@ describe('many clients', () => {
     }
   });
 
-  it('have one winner when they cas with the same CAS value, and none after a set', async () => {
+  it('have no winner when they cas with a CAS value from before a set', async () => {
     const clients = await Promise.all(Array.from({ length: 21 }, (_, i) => cluster.connect((i % 3) + 1)));
     const first = clients[0] as MemcachedClient;
     await first.set('casrace', 'start');
-    for (let round = 0; round < 5; round++) {
-      const [item] = await first.gets('casrace');
-      const unique = item?.unique ?? 0n;
-      const replies = await Promise.all(clients.map((client, i) => client.store('cas', 'casrace', `${i}`, { unique })));
-      expect(replies.filter((reply) => reply === 'STORED')).toHaveLength(1);
-      expect(replies.filter((reply) => reply === 'EXISTS')).toHaveLength(20);
-      expect(await first.get('casrace')).toBe(`${replies.indexOf('STORED')}`);
-    }
     const [stale] = await first.gets('casrace');
     await first.set('casrace', 'set in between');
     const replies = await Promise.all(

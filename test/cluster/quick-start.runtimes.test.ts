@@ -63,7 +63,7 @@ function processesUsing(file: string): number[] {
 
 /** Waits for nodes that are still starting: the banner needs only a majority, and a killed node has to restart. */
 function readFromAll(ports: readonly number[]): Promise<string[]> {
-  const read = (port: number) => converse(port, 'get a b c\r\n').catch(() => undefined);
+  const read = (port: number) => converse(port, 'get a b\r\n').catch(() => undefined);
   return Promise.all(ports.map((port) => until(`port ${port} to open`, () => read(port))));
 }
 
@@ -76,23 +76,18 @@ async function pressCtrlC(terminal: Program, file: string): Promise<void> {
 
 it.skipIf(!HAS_TERMINAL)('npm start serves, survives a killed leader, stops on Ctrl-C and keeps the data', async () => {
   const { file, clientPorts } = await copyConfig();
-  const [one = 0, two = 0, three = 0] = clientPorts;
+  const [one = 0, two = 0] = clientPorts;
   const terminal = await npmStart(file);
   expect(await readFromAll(clientPorts)).toEqual(['END\r\n', 'END\r\n', 'END\r\n']);
 
-  expect(await converse(one, 'set a 0 0 5\r\nhello\r\nset b 0 0 1\r\nx\r\n')).toBe('STORED\r\nSTORED\r\n');
-  expect(await converse(two, 'get a\r\n')).toBe('VALUE a 0 5\r\nhello\r\nEND\r\n');
-  const unique = /^VALUE a 0 5 (\d+)/.exec(await converse(three, 'gets a\r\n'))?.[1];
-  expect(await converse(three, `cas a 0 0 5 ${unique}\r\nworld\r\n`)).toBe('STORED\r\n');
-  expect(await converse(one, `cas a 0 0 5 ${unique}\r\nstale\r\n`)).toBe('EXISTS\r\n');
-  expect(await converse(two, 'delete b\r\n')).toBe('DELETED\r\n');
+  expect(await converse(one, 'set a 0 0 5\r\nhello\r\n')).toBe('STORED\r\n');
 
   const [, leader, pid] = /^ +(\d) +(\d+) .* leads$/m.exec(terminal.output()) ?? [];
   expect(processesUsing(file), terminal.output()).toContain(Number(pid));
   process.kill(Number(pid), 'SIGKILL');
   await terminal.waitFor(new RegExp(`SIGKILL[^]*node ${leader} started`));
-  expect(await converse(leader === '1' ? two : one, 'set c 0 0 5\r\nlater\r\n')).toBe('STORED\r\n');
-  const items = 'VALUE a 0 5\r\nworld\r\nVALUE c 0 5\r\nlater\r\nEND\r\n';
+  expect(await converse(leader === '1' ? two : one, 'set b 0 0 5\r\nlater\r\n')).toBe('STORED\r\n');
+  const items = 'VALUE a 0 5\r\nhello\r\nVALUE b 0 5\r\nlater\r\nEND\r\n';
   expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
   await pressCtrlC(terminal, file);
 

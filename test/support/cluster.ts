@@ -141,8 +141,8 @@ const PAUSE_CHECK_MS = 20;
 const UNTIL_MS_MAX = 60_000;
 const CLUSTER_NAME = 'test';
 /** The minimum allowed. Larger segments would only add zeros to write at each start. */
-const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
-const REQUEST_TIMEOUT = { requestTimeoutMs: 60_000 };
+export const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
+export const REQUEST_TIMEOUT = { requestTimeoutMs: 60_000 };
 /**
  * Long enough to avoid spurious elections on a busy machine. A killed leader is still replaced quickly, because its
  * peer connections close.
@@ -431,7 +431,7 @@ async function readMetric({ host, adminPort }: NodeAddress, name: string): Promi
   return Number(line.slice(name.length));
 }
 
-async function askStatus({ host, adminPort }: NodeAddress): Promise<ReplicaStatus | null> {
+export async function askStatus({ host, adminPort }: NodeAddress): Promise<ReplicaStatus | null> {
   try {
     const signal = AbortSignal.timeout(STATUS_MS_MAX);
     const response = await fetch(`http://${host}:${adminPort}/status`, { signal });
