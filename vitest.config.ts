@@ -86,6 +86,7 @@ const short = {
 export default defineConfig({
   test: {
     maxWorkers: WORKERS,
+    reporters: ['default', './test/support/skip-reporter.ts'],
     projects: [
       {
         test: {

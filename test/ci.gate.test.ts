@@ -79,13 +79,20 @@ describe('.ci/run', () => {
 
   it.each([
     ['a Debian package is missing', {}, [], /\bjq\b.*--install-tools.*--allow-missing-tools/],
-    ['kubectl is too old', { kubectl: 'echo Client Version' }, [], /kubectl.*--allow-missing-tools/],
+    ['kubectl is too old for --full', { kubectl: 'echo Client Version' }, ['--full'], /kubectl.*--allow-missing-tools/],
     ['sudo refuses', { sudo: 'false' }, ['--install-tools'], /needs sudo/],
   ])('fails at once without root if %s', (_, stubs, argv, advice) => {
     const { status, stdout, stderr } = runStrictly(stubs, argv);
     expect(stderr).toMatch(advice);
     expect(stdout).toBe('0 passed, 1 failed\n');
     expect(status).toBe(1);
+  });
+
+  it('asks for the programs of the long tests only with --full', () => {
+    const { stderr } = runStrictly({ kubectl: 'false' }, []);
+    expect(stderr).toContain('Debian packages');
+    expect(stderr).not.toMatch(/wine|php|redis|kubectl/);
+    expect(runStrictly({}, ['--full']).stderr).toMatch(/jq.*php.*redis.*wine/);
   });
 
   it('installs no system package with --allow-missing-tools, and lets tests skip', () => {
@@ -207,7 +214,7 @@ it('a script that builds a release fails with one line if the Git history is mis
   expect(status).toBe(1);
 });
 
-describe("CI's reporter", () => {
+describe('the reporter', () => {
   const TESTS = `
     const hasTool = false;
     console.warn('skipped: no tool on this machine');
@@ -219,17 +226,27 @@ describe("CI's reporter", () => {
       it('works', () => {});
     });`;
 
-  function report() {
-    writeFileSync(join(folder, 'a.test.js'), TESTS);
+  function report(reporter: string, tests: string, ...filters: string[]): string {
+    writeFileSync(join(folder, 'a.test.js'), tests);
     writeFileSync(join(folder, 'vitest.config.mjs'), "export default { test: { tags: [{ name: 'long' }] } };");
-    const options = ['--globals', '--includeTaskLocation', '--tagsFilter', 'not long'];
-    const argv = [join(root, 'node_modules/vitest/vitest.mjs'), 'run', '--reporter', join(root, '.ci/reporter.js')];
-    spawnSync(process.execPath, [...argv, ...options], { cwd: folder, env: { CI_REPORTS: folder } });
-    return (name: string) => readFileSync(join(folder, name), 'utf8');
+    const options = ['--globals', '--includeTaskLocation', '--tagsFilter', 'not long', ...filters];
+    const argv = [join(root, 'node_modules/vitest/vitest.mjs'), 'run', '--reporter', join(root, reporter)];
+    const env = { CI_REPORTS: folder };
+    return spawnSync(process.execPath, [...argv, ...options], { cwd: folder, env, encoding: 'utf8' }).stdout;
   }
 
-  it('reports failures, and skipped tests with their reasons, but not those that are filtered out', () => {
-    const read = report();
+  it('of `npm test` tells long tests from those that cannot run here, unless a name filter skips others', () => {
+    const reporter = 'test/support/skip-reporter.ts';
+    const passing = TESTS.replace('toBe(2)', 'toBe(1)');
+    writeFileSync(join(folder, 'b.test.js'), "describe.skip('cases from missing data', () => {});");
+    const output = report(reporter, passing);
+    for (const text of [': 1 tagged as long', ' 2 in a.test.js', ' all in b.test.js']) expect(output).toContain(text);
+    expect(report(reporter, passing, '-t', 'passes')).toBe('');
+  });
+
+  it('of CI lists failures, and skipped tests with their reasons, but not those that are filtered out', () => {
+    report('.ci/reporter.js', TESTS);
+    const read = (name: string) => readFileSync(join(folder, name), 'utf8');
     expect(read('totals')).toBe('1 1 2\n');
     expect(read('executed')).toBe('a.test.js: passes\na.test.js: fails\n');
     expect(read('failures')).toMatch(/^a\.test\.js: fails\nAssertionError: expected 1 to be 2/);

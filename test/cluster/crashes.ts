@@ -89,57 +89,57 @@ export function itGoesOnAfterKills(cluster: () => Cluster): void {
 }
 
 export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): void {
-  describe.runIf(rounds.leaders > 0)(`leaders killed ${rounds.leaders} times in a row under load`, () => {
-    it('lose no acknowledged write, and the replicas stay identical', async () => {
-      const { load, stored } = startKeyedLoad(cluster(), 'rolling', { clients: CLIENTS, pauseMs: rounds.pauseMs });
-      onTestFinished(() => load.stop());
-      await load.progress(200);
-      for (let round = 0; round < rounds.leaders; round++) {
-        const leader = await cluster().leader();
-        await cluster().kill(leader);
+  if (rounds.leaders > 0)
+    describe(`leaders killed ${rounds.leaders} times in a row under load`, () => {
+      it('lose no acknowledged write, and the replicas stay identical', async () => {
+        const { load, stored } = startKeyedLoad(cluster(), 'rolling', { clients: CLIENTS, pauseMs: rounds.pauseMs });
+        onTestFinished(() => load.stop());
         await load.progress(200);
-        await restart(cluster(), leader);
-        await load.progress(200);
-      }
-      await load.stop();
-      expect(load.errors).toEqual([]);
-      expect(stored.size).toBe(load.acknowledged.length);
-      for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
-      await cluster().caughtUp();
-      expect(await localItemsOf(cluster(), 2)).toEqual(await localItemsOf(cluster(), 1));
-      expect(await localItemsOf(cluster(), 3)).toEqual(await localItemsOf(cluster(), 1));
+        for (let round = 0; round < rounds.leaders; round++) {
+          const leader = await cluster().leader();
+          await cluster().kill(leader);
+          await load.progress(200);
+          await restart(cluster(), leader);
+          await load.progress(200);
+        }
+        await load.stop();
+        expect(load.errors).toEqual([]);
+        expect(stored.size).toBe(load.acknowledged.length);
+        for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
+        await cluster().caughtUp();
+        expect(await localItemsOf(cluster(), 2)).toEqual(await localItemsOf(cluster(), 1));
+        expect(await localItemsOf(cluster(), 3)).toEqual(await localItemsOf(cluster(), 1));
+      });
     });
-  });
 
-  describe.runIf(rounds.stops > 0)(`leaders told to stop ${rounds.stops} times under load`, () => {
-    it('fail no request, and exit with 0', async () => {
-      const { load, stored } = startKeyedLoad(cluster(), 'stopping', { clients: CLIENTS, pauseMs: rounds.pauseMs });
-      onTestFinished(() => load.stop());
-      for (let round = 0; round < rounds.stops; round++) {
-        await load.progress(200);
-        const leader = await cluster().leader();
-        expect(await cluster().kill(leader, 'SIGTERM')).toBe(0);
-        await cluster().leader(leader);
-        await load.progress(200);
-        await restart(cluster(), leader);
-      }
-      await load.stop();
-      expect(load.errors).toEqual([]);
-      for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
+  if (rounds.stops > 0)
+    describe(`leaders told to stop ${rounds.stops} times under load`, () => {
+      it('fail no request, and exit with 0', async () => {
+        const { load, stored } = startKeyedLoad(cluster(), 'stopping', { clients: CLIENTS, pauseMs: rounds.pauseMs });
+        onTestFinished(() => load.stop());
+        for (let round = 0; round < rounds.stops; round++) {
+          await load.progress(200);
+          const leader = await cluster().leader();
+          expect(await cluster().kill(leader, 'SIGTERM')).toBe(0);
+          await cluster().leader(leader);
+          await load.progress(200);
+          await restart(cluster(), leader);
+        }
+        await load.stop();
+        expect(load.errors).toEqual([]);
+        for (const id of NODES) expect(await findMismatches(cluster(), id, stored)).toEqual([]);
+      });
     });
-  });
 
-  describe('without a quorum', () => {
-    it.runIf(rounds.leaders > 1)(
-      'nothing is acknowledged, even if the leader is one of the two killed nodes',
-      async () => {
+  if (rounds.leaders > 1)
+    describe('without a quorum', () => {
+      it('nothing is acknowledged, even if the leader is one of the two killed nodes', async () => {
         const leader = await cluster().leader();
         const [follower = 0] = NODES.filter((id) => id !== leader);
         await killAndBringBack(cluster(), [follower, leader]);
         await restart(cluster(), ...NODES.filter((id) => !cluster().isRunning(id)));
-      },
-    );
-  });
+      });
+    });
 
   describe('all nodes killed at once under load', () => {
     it('still have every acknowledged write after they restart', async () => {
@@ -215,34 +215,35 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
     });
   });
 
-  describe.runIf(rounds.increments > 0)('increments through followers while leaders are killed', () => {
-    it('count exactly once each', async () => {
-      const starter = (await cluster().connect(1)) as MemcachedClient;
-      expect(await starter.set('exactly', '0')).toBe('STORED');
-      const load = startLoad(cluster(), {
-        clients: CLIENTS,
-        pauseBetweenRequestsMs: rounds.pauseMs,
-        async request(client) {
-          const reply = await client.request('incr exactly 1\r\n');
-          if (!/^\d+$/.test(reply)) throw new Error(reply);
-        },
+  if (rounds.increments > 0)
+    describe('increments through followers while leaders are killed', () => {
+      it('count exactly once each', async () => {
+        const starter = (await cluster().connect(1)) as MemcachedClient;
+        expect(await starter.set('exactly', '0')).toBe('STORED');
+        const load = startLoad(cluster(), {
+          clients: CLIENTS,
+          pauseBetweenRequestsMs: rounds.pauseMs,
+          async request(client) {
+            const reply = await client.request('incr exactly 1\r\n');
+            if (!/^\d+$/.test(reply)) throw new Error(reply);
+          },
+        });
+        onTestFinished(() => load.stop());
+        for (let round = 0; round < rounds.increments; round++) {
+          const leader = await cluster().leader();
+          // From here on no client is connected to the leader, so no client loses its own node.
+          await load.avoid(leader);
+          await load.progress(100);
+          await cluster().kill(leader);
+          await load.progress(100);
+          await restart(cluster(), leader);
+          await load.avoid();
+        }
+        await load.stop();
+        expect(load.errors).toEqual([]);
+        expect(load.unknown()).toBe(0);
+        const reader = await cluster().connect(await cluster().leader());
+        expect(await reader.get('exactly')).toBe(`${load.acknowledged.length}`);
       });
-      onTestFinished(() => load.stop());
-      for (let round = 0; round < rounds.increments; round++) {
-        const leader = await cluster().leader();
-        // From here on no client is connected to the leader, so no client loses its own node.
-        await load.avoid(leader);
-        await load.progress(100);
-        await cluster().kill(leader);
-        await load.progress(100);
-        await restart(cluster(), leader);
-        await load.avoid();
-      }
-      await load.stop();
-      expect(load.errors).toEqual([]);
-      expect(load.unknown()).toBe(0);
-      const reader = await cluster().connect(await cluster().leader());
-      expect(await reader.get('exactly')).toBe(`${load.acknowledged.length}`);
     });
-  });
 }
