@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { namesOfCluster } from './cluster-names.ts';
 import { HTTP_ORIGIN } from './http-names.ts';
-import { lostSinceReleases, releases } from './releases.ts';
+import { lostSinceReleases, recordPath, recordsIn } from './releases.ts';
 import { namesOfTools } from './tool-names.ts';
 
 /**
@@ -34,8 +34,8 @@ it('every released name of permissions, archives, undo, exports, diagnostics and
   expect(lost, lost.join('\n')).toEqual([]);
 });
 
-it.each(releases)('an application that uses every export of %s still compiles', (release) => {
-  const program = join(import.meta.dirname, release, 'program.ts');
+it.each(recordsIn('programs'))('the application %s still compiles', (file) => {
+  const program = recordPath(file);
   const { stdout } = spawnSync(COMPILER, [...OPTIONS, program], { cwd: root, encoding: 'utf8' });
   const lines = readFileSync(program, 'utf8').split('\n');
   // The declarations of other packages may have errors of their own: unstorage's import its optional dependencies.

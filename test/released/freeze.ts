@@ -1,79 +1,36 @@
-import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { buildCommit } from '../support/build-commit.ts';
-import { FOLDER_VARIABLE } from './releases.ts';
-
 /**
- * Records the names that applications can rely on as of a released commit, in a directory named after the commit:
+ * Records the interface of this built checkout as that of a release. `npm run release` runs it:
  *
- *   npx tsx test/released/freeze.ts COMMIT
- *
- * It runs the tests in this directory against that commit's source, and saves the names they find. `program.ts` is
- * written by hand: copy the previous release's file, and add the names that this script reports as missing.
+ *   npx tsx test/released/freeze.ts VERSION
  */
-const [commit] = process.argv.slice(2);
-if (commit === undefined) throw new Error('name the released commit');
-const target = join(import.meta.dirname, commit);
-const project = mkdtempSync(join(tmpdir(), 'raftkv-release-'));
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { FOLDER_VARIABLE, PARTS, readRecord, recordPath, recordsIn } from './releases.ts';
+
+const NAME_TESTS = ['test/released/names.test.ts', 'test/released/cluster.gate.test.ts'];
+
+const [version] = process.argv.slice(2);
+if (version === undefined) throw new Error('name the version of the release');
+const found = mkdtempSync(join(tmpdir(), 'raftkv-names-'));
+const npx = (...args: string[]) =>
+  execFileSync('npx', args, { env: { ...process.env, [FOLDER_VARIABLE]: found }, stdio: 'inherit' });
 try {
-  await buildCommit(commit, project);
-  mkdirSync(target, { recursive: true });
-  const copy = join(project, 'test/released');
-  rmSync(copy, { recursive: true, force: true });
-  mkdirSync(copy);
-  for (const name of readdirSync(import.meta.dirname)) {
-    // The tests that run released clients record nothing, and fail without the directories of earlier releases.
-    if (name.endsWith('.ts') && (!name.endsWith('.test.ts') || /^(names|cluster|types)\./.test(name)))
-      cpSync(join(import.meta.dirname, name), join(copy, name));
-  }
-  cpSync(join(import.meta.dirname, '../support/releases.ts'), join(project, 'test/support/releases.ts'));
-  const env = { ...process.env, [FOLDER_VARIABLE]: target };
-  execFileSync('npx', ['vitest', 'run', 'test/released'], { cwd: project, env, stdio: 'inherit' });
-  execFileSync('npx', ['biome', 'format', '--write', target], { stdio: 'inherit' });
-  const program = join(target, 'program.ts');
-  const unused = unusedNames(join(project, 'dist/types'), existsSync(program) ? readFileSync(program, 'utf8') : '');
-  if (unused.length > 0) throw new Error(`${program} does not use ${unused.join(', ')}`);
+  // The old record is replaced only if the tests pass against it. Otherwise, recording would hide a removal.
+  npx('vitest', 'run', ...NAME_TESTS, 'test/released/types.gate.test.ts');
+  for (const part of PARTS) cpSync(join(found, `${part}.json`), recordPath(`names/${part}.json`));
+
+  const types: unknown = JSON.parse(readFileSync(join(found, 'types.json'), 'utf8'));
+  if (!recordsIn('types').some((file) => isDeepStrictEqual(JSON.parse(readRecord(file)), types)))
+    cpSync(join(found, 'types.json'), recordPath(`types/${version}.json`));
+
+  const program = recordPath('programs/unreleased.ts');
+  if (existsSync(program)) renameSync(program, recordPath(`programs/${version}.ts`));
+  npx('biome', 'format', '--write', 'test/released');
+  // A recorded name that depends on timing would fail later runs.
+  npx('vitest', 'run', ...NAME_TESTS);
 } finally {
-  rmSync(project, { recursive: true });
-}
-
-/** Returns the package's exports, and their members, that the program does not mention. */
-function unusedNames(types: string, program: string): string[] {
-  const read = (file: string) => readFileSync(join(types, file), 'utf8');
-  const files = readdirSync(types, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.d.ts'));
-  const text = files.map(read).join('\n');
-  const { exports }: { exports: Record<string, { types?: { default: string } }> } = JSON.parse(
-    read('../../package.json'),
-  );
-  const entryFiles = Object.values(exports).flatMap((entry) =>
-    entry.types ? [join('../..', entry.types.default)] : [],
-  );
-  const entries = entryFiles.map((file) => withReexports(types, file)).join('\n');
-  const lists = Array.from(entries.matchAll(/^export (?:type )?\{([^}]*)\}/gm), ([, list = '']) => list);
-  const declarations = entries.matchAll(
-    /^export (?:declare |default )?(?:function|interface|class|type|const) (\w+)/gm,
-  );
-  const exported = [
-    ...lists.flatMap((list) => list.replaceAll(/\btype\b/g, '').match(/\w+/g) ?? []),
-    ...Array.from(declarations, ([, name = '']) => name),
-  ];
-  const members = exported.flatMap((name) => {
-    const [, body = ''] =
-      new RegExp(`^export (?:declare class|interface) ${name}\\b[^{]*\\{\\n(.*?)^\\}`, 'ms').exec(text) ?? [];
-    return Array.from(body.matchAll(/^ +(?:readonly )?(?!constructor)(\w+)\??[:(<]/gm), ([, member = '']) => member);
-  });
-  const all = new Set([...exported, ...members]);
-  return [...all].filter((name) => !new RegExp(`\\b${name}\\b`).test(program));
-}
-
-/** The text of a declaration file, followed by that of the files it re-exports with `export *`. */
-function withReexports(types: string, file: string): string {
-  const text = readFileSync(join(types, file), 'utf8');
-  const sources = Array.from(
-    text.matchAll(/^export (?:type )?\* from ['"](.+)\.[jt]s['"]/gm),
-    ([, path]) => `${path}.d.ts`,
-  );
-  return [text, ...sources.map((source) => withReexports(types, join(dirname(file), source)))].join('\n');
+  rmSync(found, { recursive: true });
 }

@@ -33,7 +33,7 @@ describe('every released name still exists', () => {
 });
 
 describe('comparing names with a release', () => {
-  const sentences = (then: Names, now: Names) => lostNames('1.0', then, now).map(({ sentence }) => sentence);
+  const sentences = (then: Names, now: Names) => lostNames('1.0', then, now);
   const facts = (then: readonly string[], now: readonly string[]) => sentences({ a: { b: then } }, { a: { b: now } });
 
   it('reports removed names and accepts added ones', () => {

@@ -5,23 +5,16 @@
 export type Names = Readonly<Record<string, Facts>>;
 export type Facts = Readonly<Record<string, readonly string[]>>;
 
-/** A name that was removed, or one of whose facts no longer holds. */
-export interface LostName {
-  readonly subject: string;
-  readonly name: string;
-  readonly sentence: string;
-}
-
-/** Returns the names that were lost since `release`. Additions are allowed. */
-export function lostNames(release: string, released: Names, today: Names): LostName[] {
+/** Returns a sentence for each name or fact that was lost since `release`. Additions are allowed. */
+export function lostNames(release: string, released: Names, today: Names): string[] {
   return Object.entries(released).flatMap(([subject, names]) => {
     const present = today[subject];
     if (present === undefined) {
-      return [{ subject, name: '', sentence: `${quoted(subject)} is gone, which ${release} had.` }];
+      return [`${quoted(subject)} is gone, which ${release} had.`];
     }
     return Object.entries(names).flatMap(([name, facts]) => {
       const change = changeOf(facts, present[name], release);
-      return change === '' ? [] : [{ subject, name, sentence: `${quoted(name)} of ${quoted(subject)} ${change}.` }];
+      return change === '' ? [] : [`${quoted(name)} of ${quoted(subject)} ${change}.`];
     });
   });
 }

@@ -1,51 +1,36 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { releaseOf } from '../support/releases.ts';
+import { LAST_RELEASE } from '../support/releases.ts';
 import { lostNames, type Names } from './names.ts';
 
 /**
- * Reads the frozen lists of names, which `freeze.ts` writes to one directory per released commit. They never change.
+ * Reads the record of the released interface, which `freeze.ts` extends:
+ *
+ *   names/      the names of the last release, which include those of every earlier one
+ *   types/      each distinct set of the library's types, named after its first release
+ *   programs/   applications that use the library's exports, named likewise
+ *
+ * Edit it only for a correction that the changelog lists.
  */
-
-/** Identifies a file in a release's directory. */
-type Part = 'commands' | 'protocol' | 'cluster' | 'tools';
-
-/** These releases had none of the features in `tools.json`. */
-const WITHOUT_TOOLS: readonly string[] = [releaseOf('0.1.0').commit, releaseOf('0.2.0').commit];
-
-/** A name that was wrong in a release and has since been corrected. An application that relied on it was wrong too. */
-interface Correction {
-  readonly subject: string;
-  /** Empty if the correction covers the whole subject. */
-  readonly name: string;
-  readonly reason: string;
-}
-
-const CORRECTIONS: readonly Correction[] = [
-  {
-    subject: 'text protocol',
-    name: 'delete none 5',
-    reason: 'memcached deletes, and clients that send a time would read the old item',
-  },
-];
+export const PARTS = ['commands', 'protocol', 'cluster', 'tools'] as const;
+type Part = (typeof PARTS)[number];
 
 /** The environment variable with the directory to which the current lists are written, for `freeze.ts`. */
 export const FOLDER_VARIABLE = 'NAMES_FOLDER';
 
-export const releases: readonly string[] = readdirSync(import.meta.dirname, { withFileTypes: true })
-  .filter((entry) => entry.isDirectory())
-  .map(({ name }) => name);
+export const recordPath = (file: string) => join(import.meta.dirname, file);
+export const readRecord = (file: string) => readFileSync(recordPath(file), 'utf8');
+export const recordsIn = (folder: 'types' | 'programs') =>
+  readdirSync(recordPath(folder)).map((name) => `${folder}/${name}`);
+
+export function saveIfRecording(part: Part | 'types', today: object): void {
+  const folder = process.env[FOLDER_VARIABLE];
+  if (folder !== undefined) writeFileSync(join(folder, `${part}.json`), JSON.stringify(today));
+}
 
 /** Returns a sentence for each released name that no longer exists. */
 export function lostSinceReleases(part: Part, today: Names): string[] {
-  const folder = process.env[FOLDER_VARIABLE];
-  if (folder !== undefined) writeFileSync(join(folder, `${part}.json`), JSON.stringify(today));
-  const lost = releases.flatMap((release) => {
-    if (part === 'tools' && WITHOUT_TOOLS.includes(release)) return [];
-    const file = join(import.meta.dirname, release, `${part}.json`);
-    return lostNames(release, JSON.parse(readFileSync(file, 'utf8')), today);
-  });
-  const isCorrected = (subject: string, name: string) =>
-    CORRECTIONS.some((each) => each.subject === subject && each.name === name);
-  return lost.filter(({ subject, name }) => !isCorrected(subject, name)).map(({ sentence }) => sentence);
+  saveIfRecording(part, today);
+  const released: Names = JSON.parse(readRecord(`names/${part}.json`));
+  return lostNames(LAST_RELEASE.version, released, today);
 }

@@ -6,9 +6,9 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
-import { releasesFrom } from '../support/releases.ts';
-import { FOLDER_VARIABLE, releases } from './releases.ts';
+import { readRecord, recordsIn, saveIfRecording } from './releases.ts';
 import { namesOfTypes, type TypeNames } from './type-names.ts';
+import { unusedNames } from './unused-names.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -31,15 +31,17 @@ const normalized = (type = '') => type.replaceAll('CallOptionsOrIgnored', 'CallO
 let current: TypeNames;
 beforeAll(() => {
   current = namesOfTypes(root);
-  const folder = process.env[FOLDER_VARIABLE];
-  if (folder !== undefined) writeFileSync(join(folder, 'types.json'), JSON.stringify(current));
+  saveIfRecording('types', current);
 });
 
-// `freeze.ts` runs this file without the directories of the releases.
-const recorded = releasesFrom('1.0.0-rc.1').filter(({ commit }) => releases.includes(commit));
+it('the recorded programs use every export', () => {
+  const unused = unusedNames(join(root, 'dist/types'), recordsIn('programs').map(readRecord).join(''));
+  const remedy = 'use them in test/released/programs/unreleased.ts, also in a wrapper, a test double and with typeof';
+  expect(unused, remedy).toEqual([]);
+});
 
-it.each(recorded)('every type of $version is unchanged', ({ commit }) => {
-  const released: TypeNames = JSON.parse(readFileSync(join(import.meta.dirname, commit, 'types.json'), 'utf8'));
+it.each(recordsIn('types'))('every type in %s is unchanged', (file) => {
+  const released: TypeNames = JSON.parse(readRecord(file));
   const describe = (path: string) => `${path} was ${released[path] ?? 'absent'}, and is ${current[path] ?? 'absent'}`;
   expect(breakingChanges(released, current).map(describe)).toEqual([]);
 });
