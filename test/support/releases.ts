@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 
-/** Every release, oldest first, with the highest cluster level that it supports. */
+/** Every release, oldest first, with the highest cluster level that it supports. `npm run release` adds to it. */
 export const RELEASES = [
   { version: '0.1.0', commit: '06fd9c8', level: 4 },
   { version: '0.2.0', commit: '8078beaf', level: 5 },
