@@ -1,0 +1,127 @@
+/** Runs `npm run release` in a small repository, in which stubs replace the steps that build and record. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+const ROOT = resolve(import.meta.dirname, '../..');
+
+/** Stands for npm and npx. The file `version` stands for package.json. */
+const STUB = `#!/bin/sh
+case "$*" in
+  version*) echo $2 > version ;;
+  pack*) mkdir build && git describe --always --dirty --abbrev=40 --exclude='*' > build/raftkv-$(cat version).tgz ;;
+  *record.ts*) echo $3 > recorded && cd ~/repository && eval "$WHILE_RECORDING" ;;
+esac`;
+
+const SETUP = `git init -qb main && git config user.name Ada && git config user.email ada@example.com
+mkdir -p scripts test/support test/explore/open test/explore/known deploy/kubernetes deploy/systemd
+cp -r "$ROOT/scripts/release" scripts && cp "$ROOT/.gitignore" "$ROOT/package.json" .
+ln -s "$ROOT/node_modules" "$ROOT/src" .
+echo 'newTag: 1.9.0' > deploy/kubernetes/kustomization.yaml
+printf '## Unreleased\n\n- A fix.\n\n## 1.9.0\n\n- A feature.\n' > CHANGELOG.md
+touch test/explore/known/harmless.json
+git add . && git commit -qm First
+sed "/^  { version/d; /^] as const/i { version: '1.9.0', commit: '$(git rev-parse HEAD)' }," \
+  "$ROOT/test/support/releases.ts" > test/support/releases.ts
+git add . && git commit -qm Second`;
+
+let home: string;
+
+const within = (WHILE_RECORDING = '') => ({
+  cwd: join(home, 'repository'),
+  env: {
+    HOME: home,
+    TMPDIR: home,
+    PATH: `${home}:${process.env['PATH']}`,
+    GIT_CONFIG_NOSYSTEM: '1',
+    ROOT,
+    WHILE_RECORDING,
+  },
+  encoding: 'utf8' as const,
+});
+const sh = (script: string) => execFileSync('sh', ['-ec', script], within()).trim();
+const state = () => sh('git show-ref --head; git status --short --ignored; git diff');
+const release = (args: string, whileRecording = '') =>
+  spawnSync(
+    process.execPath,
+    ['--import', 'tsx', 'scripts/release/main.ts', ...args.split(' ')],
+    within(whileRecording),
+  );
+
+beforeEach(() => {
+  home = mkdtempSync(join(tmpdir(), 'raftkv-releasing-'));
+  for (const name of ['npm', 'npx']) writeFileSync(join(home, name), STUB, { mode: 0o755 });
+  mkdirSync(join(home, 'repository'));
+  sh(SETUP);
+});
+afterEach(() => rmSync(home, { recursive: true }));
+
+function expectRefusal(version: string, ...reasons: string[]): void {
+  const before = state();
+  const { status, stderr } = release(version);
+  for (const reason of reasons) expect(stderr).toContain(reason);
+  expect([status, state()]).toEqual([1, before]);
+}
+
+function expectRelease(version: string, next: string, whileRecording = ''): void {
+  const { stdout, stderr } = release(version, whileRecording);
+  expect(stdout, stderr).toContain(`git push --atomic origin HEAD v${version}`);
+  const tagged = sh(`git rev-parse v${version}^{commit}`);
+  expect(sh(`cat build/raftkv-${version}.tgz recorded`)).toBe(`${tagged}\n${tagged.slice(0, 8)}`);
+  expect(sh(`git show ${tagged}:version; cat deploy/kubernetes/*`)).toBe(`${version}\nnewTag: ${next}`);
+  expect(sh('head -3 CHANGELOG.md')).toBe(`## Unreleased\n\n## ${version}`);
+}
+
+it('refuses a malformed or old version', () => {
+  expectRefusal('v2.0', 'not a version');
+  for (const version of ['1.9.0', '1.9.0-rc.1']) expectRefusal(version, 'too old');
+});
+
+it('refuses a shallow clone', () => {
+  sh('git fetch -q --depth 1 "file://$PWD"');
+  expectRefusal('1.10.0', '--unshallow');
+});
+
+it('reports all other obstacles at once', () => {
+  sh(`git tag v1.10.0; git switch -q --detach; git config --unset user.email
+    touch test/explore/open/lost.json; sed -i 's/- A fix./### Fixed/' CHANGELOG.md`);
+  expectRefusal('1.10.0', 'v1.10.0 exists', 'No branch', 'no identity', 'lost.json', 'no changes', 'uncommitted');
+});
+
+it('names the tests that the changes need in a dry run, which changes nothing', () => {
+  sh("echo : > deploy/systemd/push.sh; sed -i 's/1.9.0/1.9.1/' deploy/kubernetes/*; git add .; git commit -qm Third");
+  const before = state();
+  expect(release('1.10.0 --dry-run').stdout).toMatch(/Needed: .*test:hosts.*\n.*Not needed: .*test:kubernetes/);
+  expect(state()).toBe(before);
+});
+
+it('finishes after failures and interruptions, and then changes nothing', () => {
+  const before = state();
+  for (const fault of ['exit 1', 'kill -INT $PPID; exec sleep 600', 'kill -KILL $PPID']) {
+    expect(release('1.10.0', fault).status).not.toBe(0);
+    expect(state()).toBe(before);
+  }
+  expectRelease('1.10.0', '1.10.1');
+  // As if it had been killed before its last step.
+  sh('git tag -d v1.10.0');
+  expectRelease('1.10.0', '1.10.1', 'exit 1');
+  const after = state();
+  expectRelease('1.10.0', '1.10.1');
+  expect(state()).toBe(after);
+});
+
+it.each(['echo mine >> CHANGELOG.md', 'echo mine >> CHANGELOG.md; git commit -qam Mine'])(
+  'stops, and keeps the edit, after `%s` during a release',
+  (edit) => {
+    expect(release('1.10.0', edit).status).toBe(1);
+    expect(sh('git tag; tail -1 CHANGELOG.md')).toBe('mine');
+  },
+);
+
+it('releases a candidate, and then its final version', () => {
+  expectRelease('2.0.0-rc.9', '2.0.0-rc.10');
+  sh("sed -i '1a The candidate is now stable.' CHANGELOG.md; git commit -qam Describe");
+  expectRelease('2.0.0', '2.0.1');
+});
