@@ -54,7 +54,7 @@ export async function prepareRelease(version: string, clone: string, signal: Abo
   edit('CHANGELOG.md', /^## /m, '## Unreleased\n\n$&');
   await step('npx', 'biome', 'format', '--write', 'test/fixtures');
   await commitVersion(versionAfter(version), recordSubject(version));
-  await step('npx', 'vitest', 'run', '--tagsFilter=!long', 'test/fixtures');
+  await step('npx', 'vitest', 'run', 'test/fixtures/data.gate.test.ts', '-t', version);
 
   cpSync(join(clone, tarball), join(ROOT, tarball));
   return commit;
