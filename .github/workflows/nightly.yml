@@ -70,6 +70,12 @@ jobs:
           persist-credentials: false
       - run: .ci/prepare-container
       - run: npm ci
+      # Saves searching for the seed that catches each bug.
+      - uses: actions/cache@v4
+        with:
+          path: build/planted-bug-seeds.json
+          key: planted-bug-seeds-${{ github.run_id }}
+          restore-keys: planted-bug-seeds-
       - run: npm run sim:mutants
 
   hosts:

@@ -72,3 +72,17 @@ it('the saved programs of releases still show their bugs in those releases', () 
   for (const problem of [/a rejected call took effect/, /stays after its release/, /failed with/, /is refused/])
     expect(stdout).toMatch(problem);
 });
+
+it.each([
+  ['a broken promise', 'aborted-addition-takes-effect', 'It blocks a release'],
+  ['a collapse', 'clients-31', 'It blocks a release'],
+  ['a regression from the last release', 'clients-24850635', 'It blocks a release'],
+  ['starvation that the last release does not have', 'fleets-1231110248', 'It blocks a release'],
+  ['an inherited slowdown', 'clients-24851610', 'is known, and no worse'],
+  ['inherited starvation on nodes before 1.0.0', 'fleets-126656', 'is known, and no worse'],
+])('%s that is filed as known (%s) gets the verdict "%s"', (_, name, verdict) => {
+  const known = join(clone, `test/explore/known/${name}.json`);
+  cpSync(known.replace('/known/', '/fixed/'), known);
+  const status = verdict.includes('blocks') ? 1 : 0;
+  expect(run('findings', '--as-found', known)).toMatchObject({ status, stdout: expect.stringContaining(verdict) });
+});
