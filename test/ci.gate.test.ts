@@ -116,7 +116,7 @@ describe('.ci/run', () => {
     ['sim -- --mixed', []],
     ['sim:clients', []],
     ['sim:fleets', []],
-    ['findings -- fixed', []],
+    ['findings -- known fixed', []],
     ['soak', ['--full']],
     ['sim:mutants', ['--full']],
   ])('fails and shows the output if `npm run %s` fails', (step, argv) => {

@@ -78,6 +78,7 @@ it.each([
   ['a collapse', 'clients-31', 'It blocks a release'],
   ['a regression from the last release', 'clients-24850635', 'It blocks a release'],
   ['starvation that the last release does not have', 'fleets-1231110248', 'It blocks a release'],
+  ['inherited starvation of a stable client on stable nodes', 'fleets-1231100493', 'It blocks a release'],
   ['an inherited slowdown', 'clients-24851610', 'is known, and no worse'],
   ['inherited starvation on nodes before 1.0.0', 'fleets-126656', 'is known, and no worse'],
 ])('%s that is filed as known (%s) gets the verdict "%s"', (_, name, verdict) => {

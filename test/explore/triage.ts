@@ -1,6 +1,6 @@
 /**
  * Decides whether a finding blocks a release. Every finding does, except for a weakness that the last release has too:
- * a program that does worse than with an older client, or starvation in a fleet with code from before 1.0.0.
+ * a program that does worse than with an older client, or starvation where the client or a node predates 1.0.0.
  */
 import { execFileSync } from 'node:child_process';
 import { root } from '../sim/mutants/patched.ts';

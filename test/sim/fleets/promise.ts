@@ -105,10 +105,11 @@ export function baselinesOf(fleet: Fleet, { indexes: [index = 0] }: Party): Flee
   return [before, movedBy(0.8), movedBy(0.9), ...withLastRelease];
 }
 
-/** The fleets that show whether starvation is inherited from `release`. Among stable releases, that is no excuse. */
-export function inheritedBaselinesOf(fleet: Fleet, release: string | undefined): Fleet[] {
+/** The fleets that show whether `party` starves with `release` too. For stable clients and nodes, that is no excuse. */
+export function inheritedBaselinesOf(fleet: Fleet, { indexes }: Party, release: string | undefined): Fleet[] {
   const standIn = NODE_RELEASES.find((name) => name === release);
-  const releases = [...finalNodesOf(fleet), ...fleet.members.flatMap((member) => releaseOf(member) ?? [])];
+  const starving = fleet.members.filter((_, index) => indexes.includes(index));
+  const releases = [...finalNodesOf(fleet), ...starving.flatMap((member) => releaseOf(member) ?? [])];
   return standIn === undefined || releases.every(isStable) ? [] : withStandIn(fleet, standIn);
 }
 

@@ -53,9 +53,10 @@ export function loadFleets(paths: readonly string[], onTrace: ((line: string) =>
   /** With `lastRelease`, it reports only what blocks a release. */
   function runFleet(fleet: Fleet, lastRelease?: string): RunResult {
     const starvedBefore = (party: Party) =>
-      [...inheritedBaselinesOf(fleet, lastRelease), ...(party.isUnconditional ? [] : baselinesOf(fleet, party))].some(
-        (baseline) => run(baseline, [party], null).end === party,
-      );
+      [
+        ...inheritedBaselinesOf(fleet, party, lastRelease),
+        ...(party.isUnconditional ? [] : baselinesOf(fleet, party)),
+      ].some((baseline) => run(baseline, [party], null).end === party);
     for (let parties = partiesOf(fleet); parties.length > 0; ) {
       const { end, violation } = run(fleet, parties);
       if (typeof end === 'object' && starvedBefore(end)) {
