@@ -2,7 +2,6 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, beforeEach, expect, inject } from 'vitest';
-import { readVersion } from '../../src/base/package.ts';
 import { until } from '../support/cluster.ts';
 import { Hosts } from './hosts.ts';
 import { markedBlocks, runAsStory } from './story.ts';
@@ -29,7 +28,7 @@ interface Report {
 }
 
 /** The package's name in the guides. */
-export const TARBALL = `raftkv-${readVersion()}.tgz`;
+export const TARBALL = 'raftkv-VERSION.tgz';
 export const ON_MACHINE = '--config /etc/raftkv/cluster.json';
 
 /** The hosts of the running suite. */
