@@ -1,4 +1,5 @@
 /** The queries of `GET /items` and `GET /locks`: how they are read, and how that of the next page is written. */
+import { KeyPattern } from '../base/key-pattern.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { encodeKey } from '../memcached/items.ts';
 import type { ListingRequest } from '../requests/arguments.ts';
@@ -7,8 +8,8 @@ import { readQuery } from './uri.ts';
 
 type Query = ReadonlyMap<string, string>;
 
-const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'key'];
-const RANGE_PARAMETERS = ['prefix', 'from', 'separator'];
+const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'match', 'key'];
+const RANGE_PARAMETERS = ['prefix', 'from', 'separator', 'match'];
 
 const NOT_FOR_STREAMS = badRequestReply(
   `an event stream accepts none of the parameters ${PAGE_PARAMETERS.join(', ')}`,
@@ -24,6 +25,12 @@ const BAD_SEPARATOR = badRequestReply(
   `separator must be 1 to ${KEY_BYTES_MAX} bytes long`,
   'Omit it for a flat listing.',
 );
+/** A whole key between two wildcards. */
+const PATTERN_BYTES_MAX = KEY_BYTES_MAX + 2;
+const BAD_MATCH = badRequestReply(
+  `match must be 1 to ${PATTERN_BYTES_MAX} bytes long, and cannot be combined with separator`,
+  'Send a pattern for whole keys, such as *:cart:*, or omit it.',
+);
 
 const bytesOf = (text = ''): Buffer => Buffer.from(text, 'latin1');
 const hasKeyLength = ({ length }: string): boolean => length > 0 && length <= KEY_BYTES_MAX;
@@ -34,7 +41,7 @@ const hasKeyLength = ({ length }: string): boolean => length > 0 && length <= KE
  */
 export function readListing(query: Query, queryText: string, isStream: boolean): ListingRequest | Buffer {
   const [key, from] = [bytesOf(query.get('prefix')), bytesOf(query.get('from'))];
-  const [limit, values = 'true', separator] = PAGE_PARAMETERS.map((name) => query.get(name));
+  const [limit, values = 'true', separator, match] = PAGE_PARAMETERS.map((name) => query.get(name));
   const names: string[] = [];
   if (query.has('key')) readQuery(queryText, [...query.keys()], names);
   if (Math.max(key.length, from.length) > KEY_BYTES_MAX || !names.every(hasKeyLength)) return BAD_KEY;
@@ -43,8 +50,12 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
   if (limit !== undefined && !/^[1-9]\d{0,14}$/.test(limit)) return BAD_LIMIT;
   if (values !== 'true' && values !== 'false') return BAD_VALUES;
   if (separator !== undefined && !hasKeyLength(separator)) return BAD_SEPARATOR;
+  if (match !== undefined && (match === '' || match.length > PATTERN_BYTES_MAX || separator)) return BAD_MATCH;
+  const pattern = match === undefined ? undefined : new KeyPattern(bytesOf(match));
   return {
     ...{ kind: 'listing', key, from, position: null, isExact: false, omitsValues: values === 'false' },
+    cluster: query.get('cluster'),
+    ...(pattern && { pattern, key: pattern.narrow(key) ?? key, isExact: !pattern.hasWildcard }),
     ...(limit !== undefined && { itemsMax: Number(limit) }),
     ...(separator !== undefined && { separator: bytesOf(separator) }),
     ...(names.length > 0 && { key: bytesOf(names[0]), isExact: true, namedKeys: [...new Set(names)].map(bytesOf) }),
@@ -53,7 +64,7 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
 
 /** @param next the first key of the next page */
 export function nextPageUrl(listing: ListingRequest, next: Buffer): string {
-  const { key, namedKeys, separator, itemsMax, omitsValues, isLocksOnly } = listing;
+  const { key, namedKeys, separator, itemsMax, omitsValues, isLocksOnly, pattern, cluster } = listing;
   const encode = (bytes: Buffer) => encodeKey(bytes.toString('latin1'));
   // Encoding the usual separators could make a long list of keys exceed the limit that its first request has met.
   const encodeBriefly = (bytes: Buffer) => encode(bytes).replace(/%(3A|2F|40|2C)/g, decodeURIComponent);
@@ -63,6 +74,8 @@ export function nextPageUrl(listing: ListingRequest, next: Buffer): string {
     separator && `separator=${encode(separator)}`,
     itemsMax && `limit=${itemsMax}`,
     omitsValues && 'values=false',
+    pattern && `match=${encode(pattern.source)}`,
+    cluster && `cluster=${encodeKey(cluster)}`,
   ];
   return `${isLocksOnly ? '/locks' : '/items'}?${parameters.filter(Boolean).join('&')}`;
 }

@@ -45,11 +45,13 @@ const LOCK_PROPERTIES = {
   waiters: countSchema('The number of clients in its queue, on all nodes.'),
 };
 
-/** A JSON object that has all these properties. */
+const objectSchema = (required: object, optional: object = {}) => ({
+  type: 'object',
+  required: Object.keys(required),
+  properties: { ...optional, ...required },
+});
 const jsonObjectContent = (required: object, optional: object = {}) => ({
-  'application/json': {
-    schema: { type: 'object', required: Object.keys(required), properties: { ...optional, ...required } },
-  },
+  'application/json': { schema: objectSchema(required, optional) },
 });
 
 const BODY_CONTENT_BY_TYPE = {
@@ -65,6 +67,17 @@ const BODY_CONTENT_BY_TYPE = {
     'text/event-stream': { schema: stringSchema('See docs/reference/http-api.md.') },
   },
   locks: jsonObjectContent({ locks: arraySchema({ type: 'object', properties: LOCK_PROPERTIES }), next: NEXT_SCHEMA }),
+  caller: jsonObjectContent({
+    cluster: objectSchema({
+      name: stringSchema('The name in cluster.json.'),
+      id: stringSchema('Differs between clusters with the same name, and changes with a restore.'),
+    }),
+    user: { type: ['string', 'null'], description: 'The name of the user, or null if the node has no authFile.' },
+    grants: objectSchema({
+      read: arraySchema(stringSchema('A key prefix that the caller may read. The empty one covers all keys.')),
+      write: arraySchema(stringSchema('A key prefix that the caller may also write.')),
+    }),
+  }),
   page: { 'text/html': { schema: { type: 'string' } } },
   transaction: jsonObjectContent({
     operations: {
@@ -144,6 +157,7 @@ const COMMON_ERROR_RESPONSES: Readonly<Record<number, string>> = {
   403: 'The user lacks a permission, the origin is not allowed, or the Host header names another server. Nothing was changed.',
   503: 'Nothing was changed. Retry, preferably on another node.',
 };
+const WRONG_CLUSTER_RESPONSE = { 421: 'This is not the cluster that the request names. Nothing was changed.' };
 const WRITE_ERROR_RESPONSES = { 504: 'The outcome is unknown: the write may have taken effect, or may still do so.' };
 
 const describeParameter = (where: 'query' | 'header', name: string, { description, schema }: Parameter) => ({
@@ -174,7 +188,12 @@ function describeResponse(operation: Operation, method: string, status: number, 
 function describeOperation(operation: Operation, method: string) {
   const { id, summary, query = {}, fields = {}, requestBodyType, responses } = operation;
   const isRead = method === 'GET' || method === 'HEAD';
-  const all = { ...COMMON_ERROR_RESPONSES, ...(isRead ? {} : WRITE_ERROR_RESPONSES), ...responses };
+  const all = {
+    ...COMMON_ERROR_RESPONSES,
+    ...(isRead ? {} : WRITE_ERROR_RESPONSES),
+    ...('cluster' in query && WRONG_CLUSTER_RESPONSE),
+    ...responses,
+  };
   return {
     operationId: id,
     summary,

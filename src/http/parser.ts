@@ -4,6 +4,7 @@ import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request, type RequestId } from '../requests/request.ts';
 import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
+import { type OwnCluster, rejectionOfCluster } from './cluster-check.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
 import { readListing } from './listings.ts';
@@ -28,7 +29,7 @@ import {
 } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
-import { FLAGS_RULE, isValidConditionHeader, readFlags, readTimeToLive, readUint64 } from './values.ts';
+import { FLAGS_RULE, isValidConditionHeader, readFlags, readTimeToLive, readUint64, TTL_RULE } from './values.ts';
 
 /**
  * The wire format of the HTTP API.
@@ -116,6 +117,9 @@ export class HttpParser<User = unknown> extends Request {
   onIdempotencyKeyIgnored: (head: RequestHead) => void = () => {};
   /** Returns the response to `GET /data`. */
   dataPage: () => Buffer = () => NO_ROUTE;
+  /** Returns the response to `GET /whoami`. */
+  whoami: (head: RequestHead) => Buffer = () => NO_ROUTE;
+  cluster: OwnCluster = { name: '', id: '' };
   readonly #accessGuard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
@@ -261,6 +265,14 @@ export class HttpParser<User = unknown> extends Request {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
     if (typeof query === 'string') return this.replyWith(badRequestReply(query), consumed);
+    const isStream =
+      operation.id === 'listItems' && head.method === 'GET' && prefersEventStream(head.fields.get('accept') ?? '');
+    const wrongCluster = rejectionOfCluster(query.get('cluster'), this.cluster);
+    if (wrongCluster !== null) {
+      // A stream's temporary errors have a form of their own, after which browsers reconnect.
+      this.responseOptions = { ...this.responseOptions, isStream };
+      return this.replyWith(wrongCluster, consumed);
+    }
     const { ifMatch, ifNoneMatch } = this.responseOptions;
     // An application without an ETag may send an empty header. That must not become an unconditional write.
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
@@ -278,11 +290,13 @@ export class HttpParser<User = unknown> extends Request {
         return this.#readDelete(consumed);
       case 'listItems':
       case 'listLocks':
-        return this.#readListing(head, query, operation.id === 'listLocks', consumed);
+        return this.#readListing(head, query, operation.id === 'listLocks', isStream, consumed);
       case 'transact':
         return ifMatch + ifNoneMatch === ''
           ? this.#readTransaction(head, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
+      case 'whoami':
+        return this.replyWith(this.whoami(head), consumed);
       case 'getDataPage':
         return this.replyWith(this.dataPage(), consumed);
       case 'describe':
@@ -393,9 +407,14 @@ export class HttpParser<User = unknown> extends Request {
     return null;
   }
 
-  #readListing(head: RequestHead, query: ReadonlyMap<string, string>, isLocksOnly: boolean, consumed: number): number {
+  #readListing(
+    head: RequestHead,
+    query: ReadonlyMap<string, string>,
+    isLocksOnly: boolean,
+    isStream: boolean,
+    consumed: number,
+  ): number {
     const { fields, isHttp10 } = head;
-    const isStream = !isLocksOnly && !this.responseOptions.isHead && prefersEventStream(fields.get('accept') ?? '');
     const listing = readListing(query, head.query, isStream);
     if (Buffer.isBuffer(listing)) return this.replyWith(listing, consumed);
     this.responseOptions = {
@@ -510,7 +529,4 @@ const TOO_LARGE_TO_WAIT = errorReply({
   remedy: 'Keep the data in another item than the lock.',
 });
 const BAD_FLAGS = badRequestReply(FLAGS_RULE, 'Omit it unless a memcached client needs it.');
-const BAD_TTL = badRequestReply(
-  'ttl must be a positive integer number of seconds',
-  'Omit it for an item that does not expire.',
-);
+const BAD_TTL = badRequestReply(TTL_RULE, 'Omit it for an item that does not expire.');

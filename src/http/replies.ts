@@ -20,6 +20,7 @@ const STATUSES = {
   409: ['Conflict', 'NOT_COMMITTED'],
   412: ['Precondition Failed', 'CONDITION_FAILED'],
   413: ['Content Too Large', 'REQUEST_REFUSED'],
+  421: ['Misdirected Request', 'REQUEST_REFUSED'],
   422: ['Unprocessable Content', 'REQUEST_INVALID'],
   431: ['Request Header Fields Too Large', 'REQUEST_INVALID'],
   503: ['Service Unavailable', 'NOT_DONE'],
@@ -29,7 +30,13 @@ const STATUSES = {
 type Status = keyof typeof STATUSES;
 
 /** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
-type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UPGRADE_NEEDED' | 'UNKNOWN_ROUTE';
+type HttpReason =
+  | 'REQUEST_ID_REUSED'
+  | 'REQUEST_DELAYED'
+  | 'REQUEST_IDS_FULL'
+  | 'UPGRADE_NEEDED'
+  | 'UNKNOWN_ROUTE'
+  | 'WRONG_CLUSTER';
 
 interface HttpErrorDetails {
   readonly status: Status;

@@ -22,6 +22,7 @@ export interface Operation {
     | 'deleteItem'
     | 'listItems'
     | 'listLocks'
+    | 'whoami'
     | 'getDataPage'
     | 'transact'
     | 'describe';
@@ -36,7 +37,7 @@ export interface Operation {
   /** The statuses whose responses have an ETag header. */
   readonly statusesWithEtag?: readonly number[];
   /** The type of the body of a 200. */
-  readonly responseBodyType?: 'bytes' | 'items' | 'locks' | 'page' | 'committed' | 'description';
+  readonly responseBodyType?: 'bytes' | 'items' | 'locks' | 'caller' | 'page' | 'committed' | 'description';
 }
 
 export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
@@ -60,6 +61,14 @@ const REQUEST_ID_QUERY: Parameters = {
 const REQUEST_ID_REUSED =
   'A different request has used this requestId, and may have taken effect. This one changed nothing.';
 
+const CLUSTER_QUERY: Parameters = {
+  cluster: {
+    description: 'The name or id of the cluster that the request is meant for. Any other cluster responds with 421.',
+    schema: { type: 'string', minLength: 1 },
+    isExemptFromFingerprint: true,
+  },
+};
+
 const RANGE_QUERY: Parameters = {
   prefix: { description: 'The key prefix. By default, all items match.' },
   from: { description: 'The key to start at, in byte order. The `next` path of a page includes it.' },
@@ -77,6 +86,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
     GET: {
       id: 'getItem',
       summary: 'Get the value of an item',
+      query: CLUSTER_QUERY,
       fields: {
         'If-None-Match': { description: 'Returns 304 if the item still has this ETag.' },
         'If-Match': IF_MATCH,
@@ -119,6 +129,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
           description: 'The flags from which memcached clients tell how to decode the value. Defaults to 0.',
           schema: { type: 'integer', minimum: 0, maximum: FLAGS_MAX },
         },
+        ...CLUSTER_QUERY,
       },
       fields: {
         'If-Match': IF_MATCH,
@@ -137,7 +148,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
     DELETE: {
       id: 'deleteItem',
       summary: 'Delete an item',
-      query: REQUEST_ID_QUERY,
+      query: { ...REQUEST_ID_QUERY, ...CLUSTER_QUERY },
       fields: { 'If-Match': IF_MATCH },
       responses: { 204: 'Deleted.', 404: 'The item does not exist.', 412: CONDITION_FAILED, 422: REQUEST_ID_REUSED },
     },
@@ -156,9 +167,14 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
             'Keys that contain this after the prefix are not listed. Each deeper level is in `prefixes` once.',
         },
         key: {
-          description: 'Reads these items, and omits the missing ones. Not with prefix, from or separator.',
+          description: 'Reads these items, and omits the missing ones. Not with prefix, from, separator or match.',
           schema: { type: 'array', items: { type: 'string' } },
         },
+        match: {
+          description:
+            'Lists only the keys that match this pattern as a whole, where * stands for any bytes. Such a page is no snapshot, and can be empty although it has a `next`. Not with separator.',
+        },
+        ...CLUSTER_QUERY,
       },
       fields: {
         Accept: {
@@ -177,7 +193,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
     GET: {
       id: 'listLocks',
       summary: 'List the held locks whose keys start with a prefix',
-      query: { ...RANGE_QUERY, limit: LIMIT },
+      query: { ...RANGE_QUERY, limit: LIMIT, ...CLUSTER_QUERY },
       responses: { 200: 'Up to 1000 locks, and the path of the next page.' },
       responseBodyType: 'locks',
     },
@@ -186,7 +202,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
     POST: {
       id: 'transact',
       summary: 'Write several items atomically',
-      query: REQUEST_ID_QUERY,
+      query: { ...REQUEST_ID_QUERY, ...CLUSTER_QUERY },
       requestBodyType: 'transaction',
       responses: {
         200: 'The transaction was committed. `cas` is the new ETag, without quotes, of every written item.',
@@ -197,6 +213,15 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         507: 'A quota is full. Nothing was changed. A full store gives 409 with the reason outOfMemory.',
       },
       responseBodyType: 'committed',
+    },
+  },
+  '/whoami': {
+    GET: {
+      id: 'whoami',
+      summary: "Get the cluster's name and id, and the caller's user and grants",
+      query: CLUSTER_QUERY,
+      responses: { 200: 'The cluster, and what this node lets the caller do.' },
+      responseBodyType: 'caller',
     },
   },
   [DATA_PAGE_PATH]: {

@@ -12,7 +12,7 @@ import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import { findMisplacedField } from './misplaced-fields.ts';
-import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_SECONDS_MAX } from './values.ts';
+import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_RULE, TTL_SECONDS_MAX } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
@@ -148,7 +148,7 @@ function fillScratchCommand(
   if (keepTtl && fields['ttl'] !== undefined) return 'keepTtl cannot be combined with ttl';
   const neverExpires = fields['ttl'] === undefined && !requiredFields.includes('ttl');
   const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
-  if (ttl === null) return 'ttl must be a positive integer number of seconds';
+  if (ttl === null) return TTL_RULE;
   const flags = fields['flags'] === undefined ? 0 : readFlags(toDecimalString(fields['flags']));
   if (flags === null) return FLAGS_RULE;
   const name = requiredFields.includes('cas') ? 'cas' : 'by';

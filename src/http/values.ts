@@ -20,8 +20,12 @@ export function readFlags(text: string): number | null {
 /** Keeps the expiration time representable. */
 export const TTL_SECONDS_MAX = 1e10;
 
-/** Converts a TTL in seconds to a memcached exptime. Returns null unless it is a positive integer. */
+export const TTL_RULE = 'ttl must be a positive integer number of seconds, or "never"';
+
+/** Converts a TTL in seconds to a memcached exptime. Returns null unless it follows `TTL_RULE`. */
 export function readTimeToLive(ttl: string, nowMs: number): number | null {
+  // Neither 0 nor null means this, because a miscalculated TTL often arrives as one of them.
+  if (ttl === 'never') return 0;
   const seconds = /^\d{1,11}$/.test(ttl) ? Number(ttl) : 0;
   if (seconds < 1 || seconds > TTL_SECONDS_MAX) return null;
   return seconds <= RELATIVE_EXPTIME_SECONDS_MAX ? seconds : Math.ceil(nowMs / 1000) + seconds;

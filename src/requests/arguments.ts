@@ -1,4 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
+import type { KeyPattern } from '../base/key-pattern.ts';
 import type { Command } from './commands.ts';
 import type { MetaFlags } from './meta-flags.ts';
 
@@ -55,6 +56,10 @@ export interface ListingRequest {
   readonly separator?: Buffer;
   /** Lists these items, in this order, instead of those with the prefix. */
   readonly namedKeys?: readonly Buffer[];
+  /** Keys must also match this. */
+  readonly pattern?: KeyPattern;
+  /** HTTP's `cluster`, for the path of the next page. */
+  readonly cluster?: string | undefined;
   readonly isLocksOnly?: boolean;
   /** HTTP's `values=false`. */
   readonly omitsValues?: boolean;

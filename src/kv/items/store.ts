@@ -323,11 +323,17 @@ export class Store {
 
   /**
    * Calls `visit` for each item in bytewise key order, starting at the key `from`, until it returns false. Call it only
-   * right after `buildKeyOrder` has returned true.
+   * right after `buildKeyOrder` has returned true. All calls get the same view, so `visit` must not keep it.
    */
   forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean, isLocksOnly = false): void {
     const order = isLocksOnly ? this.#lockOrder : this.#keyOrder;
-    order?.forEachFrom(from, (segment, at) => visit(new ItemView(segment, at)));
+    let view: ItemView | undefined;
+    order?.forEachFrom(from, (segment, at) => {
+      view ??= new ItemView(segment, at);
+      view.segment = segment;
+      view.recordOffset = at;
+      return visit(view);
+    });
   }
 
   /** Adds about `items` more items to `prefixSizes`. Returns whether all prefixes are counted. */

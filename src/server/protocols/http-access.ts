@@ -1,7 +1,8 @@
 import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
+import { NO_CLUSTER_ID, type OwnCluster } from '../../http/cluster-check.ts';
 import type { RequestHead } from '../../http/head.ts';
 import { type AccessGuard, FailedLogin } from '../../http/parser.ts';
-import { errorReply } from '../../http/replies.ts';
+import { errorReply, jsonReply } from '../../http/replies.ts';
 import { DATA_PAGE_PATH } from '../../http/routes.ts';
 import { authenticateHeader, type Credentials, parseBasicAuth, type User, WRONG_LOGIN } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
@@ -67,6 +68,21 @@ export function createAccessGuard(
     return new FailedLogin(login?.user ?? '', login === null ? LOGIN_REQUIRED : LOGIN_WRONG);
   };
   return { originOf, check };
+}
+
+/** `GET /whoami`. It looks the user up itself, because a request that had to wait is parsed again without `check`. */
+export function whoamiReply(
+  { fields }: RequestHead,
+  { name, id }: OwnCluster,
+  credentials: Credentials | null,
+): Buffer {
+  const user = credentials && authenticateHeader(fields.get('authorization'), credentials);
+  if (credentials !== null && user === null) return LOGIN_WRONG;
+  if (id === '') return NO_CLUSTER_ID;
+  const prefixesFor = (access: 'read' | 'write') =>
+    user?.grants?.isEnforced ? user.grants[access].prefixes.map(String) : [''];
+  const grants = { read: prefixesFor('read'), write: prefixesFor('write') };
+  return jsonReply(200, { cluster: { name, id }, user: user?.name ?? null, grants });
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { RateLimitedLog } from '../../base/logger.ts';
+import type { OwnCluster } from '../../http/cluster-check.ts';
 import { dataPageResponder } from '../../http/data-page.ts';
 import type { UserDirectory } from '../../memcached/login.ts';
 import type { Credentials, User } from '../access/credentials.ts';
@@ -6,7 +7,7 @@ import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { createBinaryProtocol } from './binary.ts';
 import { createHttpProtocol, warnOfIdempotencyKeys } from './http.ts';
-import { createAccessGuard, type HttpAccess } from './http-access.ts';
+import { createAccessGuard, type HttpAccess, whoamiReply } from './http-access.ts';
 import { type StatsSources, statsReply } from './memcached-stats.ts';
 import { createTextProtocol } from './text.ts';
 
@@ -35,8 +36,23 @@ export function createProtocols(
     clock.wallMs(),
   );
   if (httpAccess.readDataPage) httpPort.parser.dataPage = dataPageResponder(httpAccess.readDataPage);
+  const cluster = ownClusterOf(sources);
+  httpPort.parser.cluster = cluster;
+  httpPort.parser.whoami = (head) => whoamiReply(head, cluster, credentials);
   warnOfIdempotencyKeys(httpPort.parser, log);
   return { clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)), httpPort };
+}
+
+/** `status` is too expensive for every request, and an id never changes while the node runs. */
+function ownClusterOf({ cluster = '', replica }: StatsSources): OwnCluster {
+  let id = '';
+  return {
+    name: cluster,
+    get id() {
+      id ||= replica.status().clusterId;
+      return id;
+    },
+  };
 }
 
 function withLoginCounters(credentials: Credentials, counters: Counters): UserDirectory<User> {

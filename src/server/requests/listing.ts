@@ -21,7 +21,8 @@ export function buildListingPage(
 ): readonly PageChunk[] | null {
   const listing = argumentOf(slot, 'listing');
   const { store, timeMs } = context.replica.view;
-  if (listing.isLocksOnly || listing.separator) slot.progress ??= new ListingSurvey(listing, listing.from, slot);
+  const isFiltered = listing.isLocksOnly || listing.pattern !== undefined;
+  if (isFiltered || listing.separator) slot.progress ??= new ListingSurvey(listing, listing.from, slot);
   const { progress } = slot;
   const survey = progress?.kind === 'survey' ? progress : undefined;
   // A single key is no more work than a `get`.
@@ -32,12 +33,13 @@ export function buildListingPage(
   if (listing.itemsMax !== undefined) page.lowerItemsMax(listing.itemsMax);
   const from =
     progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
-  const keys = listing.isLocksOnly ? survey?.lockKeys : listing.namedKeys;
+  const keys = isFiltered ? survey?.foundKeys : listing.namedKeys;
   const next = keys
     ? (writeNamedItems(keys, listing, context, page) ?? survey?.nextKey ?? null)
     : writeItemsAndFolders(store, listing, from, timeMs, page);
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
-  if (next !== null && page.isEmpty) {
+  // A search returns instead, so that its caller sees progress and can give up.
+  if (next !== null && page.isEmpty && listing.pattern === undefined) {
     const passed = { nextKey: next, changeOffset: store.changes.end };
     slot.progress = listing.isLocksOnly ? new ListingSurvey(listing, next, slot) : { kind: 'scan', passed };
     return buildListingPage(slot, context, createPage);

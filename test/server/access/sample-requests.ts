@@ -166,6 +166,7 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
     }),
   listLocks: ({ prefix }) => [[`GET /locks?prefix=${prefix}`], ['GET /locks'], ['GET /locks?prefix=shop:&from=a']],
   getDataPage: () => [['GET /data']],
+  whoami: () => [['HEAD /whoami'], ['OPTIONS /items']],
   describe: () => [['HEAD /openapi.json'], ['OPTIONS /items']],
 };
 
