@@ -58,11 +58,15 @@ export async function runCommandLine(
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
+    const valueNotes = describeValueWithDash(error, args);
     // Commander has already printed its own errors.
-    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
+    if (error instanceof CommanderError) {
+      for (const note of valueNotes) printError(note);
+      return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
+    }
     const description = describeError(error);
     const notes = [...describePathVariables(description), ...describeApplicationAccess(error, invocation)];
-    printError([description, ...notes].join('\n'));
+    printError([description, ...notes, ...valueNotes].join('\n'));
     return exitCodeOf(error, invocation.hasDetailedExitCodes);
   }
 }
@@ -102,6 +106,15 @@ function describePathVariables(description: string): string[] {
     const [start = ''] = resolve(expandHome(path)).split('{id}');
     return path !== '' && description.includes(start) ? `Note: ${name} is set to ${JSON.stringify(value)}.` : [];
   });
+}
+
+/** A value such as `-Xmx512m` is taken for an unknown option, and `-cp app.jar` for `-c` and a file. */
+function describeValueWithDash(error: unknown, args: readonly string[]): string[] {
+  const code = error instanceof CommanderError || error instanceof RaftkvError ? error.code : undefined;
+  const isMisread =
+    code === 'commander.unknownOption' || (code === 'CONFIG_NOT_FOUND' && args.some((arg) => /^-c./.test(arg)));
+  if (args[0] !== 'cli' || !isMisread) return [];
+  return ['Note: put -- before a key or value that starts with a dash, or pass the value with --file.'];
 }
 
 /** The remedies of these errors assume a configuration file, or the options of the library. */

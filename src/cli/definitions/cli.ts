@@ -1,6 +1,6 @@
 import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { parseId, withTargetOptions } from '../terminal/options.ts';
+import { parseId, parseItemFlags, withTargetOptions } from '../terminal/options.ts';
 import { SIGNAL_FLAGS, withSignalOptions } from '../terminal/signal-options.ts';
 
 export function addCliCommand(program: Command): void {
@@ -18,6 +18,12 @@ export function addCliCommand(program: Command): void {
     .jsonOption()
     .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
+    .option(
+      '--flags <number>',
+      'for set, add and cas: tells client libraries how the value is encoded (default: 0)',
+      parseItemFlags,
+    )
+    .option('--match <pattern>', 'for keys and list: only keys that match as a whole, where * stands for any text')
     .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)
     .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)
     .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
@@ -36,6 +42,7 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli get a
   $ raftkv cli set photo --file cat.jpg
   $ raftkv cli get photo > copy.jpg                write only the raw value
+  $ raftkv cli keys --match '*:cart:*'
   $ raftkv cli delete --prefix batch:
   $ raftkv cli locks                               show who holds each lock
   $ raftkv cli watch                               stream the writes of all clients

@@ -90,6 +90,8 @@ export class Command extends PlainCommand {
 
   /** Commander only counts excess arguments. They usually come from a space in a path or list. */
   override error(message: string, options?: ErrorOptions): never {
+    // An "option" with several lines is a value, such as a private key.
+    if (options?.code === 'commander.unknownOption') return super.error(message.replace(/\r?\n.*'/s, "…'"), options);
     if (options?.code !== 'commander.excessArguments') return super.error(message, options);
     const excess = previewValue(this.args[this.registeredArguments.length]);
     return super.error(`${message}\n${excess} is unexpected. Put quotes around a value or list with spaces.`, options);

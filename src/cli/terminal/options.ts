@@ -73,6 +73,9 @@ export function integerParser(min: number, max: number): (text: string) => numbe
   };
 }
 
+/** memcached stores 32 bits with each item. */
+export const parseItemFlags = integerParser(0, 2 ** 32 - 1);
+
 /** Parses a node id or any other positive integer. */
 export function parseId(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a positive integer.');

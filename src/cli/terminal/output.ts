@@ -101,6 +101,7 @@ export function printError(text: string): void {
 export function printWildcardHint(keyOrPrefix = ''): void {
   if (!keyOrPrefix.includes('*')) return;
   printError('Note: * is not a wildcard. A prefix matches every key that starts with it, so leave out the *.');
+  printError('To find keys by a pattern, use `raftkv cli keys --match <pattern>`.');
 }
 
 /** Formats `--json` output, indented for readability. */

@@ -38,6 +38,8 @@ export interface CliOptions extends TargetOptions, SignalOptions {
   readonly json: boolean;
   readonly ttl?: number;
   readonly keepTtl?: boolean;
+  readonly flags?: number;
+  readonly match?: string;
   readonly keyBase64?: boolean;
   readonly prefix?: boolean;
   readonly exact?: boolean;
@@ -97,8 +99,8 @@ async function followWithCommand(words: readonly string[], options: CliOptions):
 async function runCommands(words: readonly string[], options: CliOptions, target: ClientTarget): Promise<number> {
   const { client, base64Items } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
   const { nodes, cluster, config } = target;
-  const keys = async (prefix: string, countMax?: number) =>
-    (await import('./keys.ts')).listKeys(nodes, prefix, countMax);
+  const keys: StoreContext['keys'] = async (prefix, countMax, pattern) =>
+    (await import('./keys.ts')).listKeys(nodes, prefix, countMax, pattern);
   const locks = async (prefix: string) => (await import('./locks.ts')).describeLocks(nodes, prefix);
   const transaction = new ShellTransaction(client);
   const store = { nodes, cluster, configFile: config?.file };
@@ -107,13 +109,15 @@ async function runCommands(words: readonly string[], options: CliOptions, target
     config === null
       ? 'Check the addresses, and ask the operator whether a majority of the nodes is running.'
       : 'Run `raftkv status` to diagnose the problem.';
+  // A read before each write would slow down a piped script.
+  const warnsOfFlags = words.length > 0 || process.stdin.isTTY;
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
     const remove = async (prefix: string) => {
       const { deletePrefix, fetchClusterTimeMs } = await import('./delete-prefix.ts');
       const readClusterTimeMs = () => fetchClusterTimeMs(config);
       return deletePrefix({ ...store, readClusterTimeMs, prefix, signal, confirm: confirmation(request, ask) });
     };
-    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal };
+    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal, warnsOfFlags };
     return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
   const onFailure = async (line: string, error?: unknown) => {
@@ -165,9 +169,9 @@ function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeleti
 
 function requestOf(
   words: readonly string[],
-  { ttl, keepTtl, keyBase64, prefix, exact, yes }: CliOptions,
+  { ttl, keepTtl, flags, match, keyBase64, prefix, exact, yes }: CliOptions,
 ): StoreRequest {
-  return { words, ttlSeconds: ttl, keepTtl, keyBase64, prefix, exact, yes };
+  return { words, ttlSeconds: ttl, keepTtl, itemFlags: flags, match, keyBase64, prefix, exact, yes };
 }
 
 /** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import type { KeyPattern } from '../../../base/key-pattern.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { decodeKey, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
@@ -11,19 +12,24 @@ export const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect 
 /**
  * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.
  * The listing may stop early once it has more than `countMax` keys.
+ * @param pattern applied here, because the client port cannot filter, and the HTTP port may be off
  * @throws RaftkvError see `withAnyNode` and `replyError`
  */
 export async function listKeys(
   nodes: readonly ServerAccess[],
   prefix: string,
   countMax = Number.POSITIVE_INFINITY,
+  pattern?: KeyPattern,
 ): Promise<string[]> {
   const start = Buffer.from(prefix).toString('latin1');
   const keys = await withAnyNode(
     nodes,
     async (server) => (await listPages(server, start, countMax)) ?? dumpKeys(server, start),
   );
-  return keys.sort().map(formatKey);
+  return keys
+    .filter((key) => pattern?.matches(Buffer.from(key, 'latin1')) ?? true)
+    .sort()
+    .map(formatKey);
 }
 
 /** Pages through `list`. Returns null if the node runs an older version that lacks the command. */

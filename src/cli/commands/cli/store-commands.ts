@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue } from '../../../base/errors.ts';
-import type { Client, Item, SetOptions, WriteOptions } from '../../../client/api.ts';
+import { KeyPattern } from '../../../base/key-pattern.ts';
+import type { Item, RaftkvClient, SetOptions, WriteOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
@@ -9,10 +10,12 @@ import {
   formatTable,
   outputClosed,
   pluralize,
+  printError,
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
+import { warnOfReplacedFlags } from './replaced-flags.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
 import { flagsOf, quoteWordIfNeeded, type StoreRequest, unquoteWord, warnOfUnusedFlags } from './words.ts';
 
@@ -36,12 +39,12 @@ export interface StoreResult {
 
 /** The dependencies passed to every command. */
 export interface StoreContext {
-  readonly client: Client;
+  readonly client: RaftkvClient;
   readonly base64Items: Base64Items;
   /** The transaction that `begin` opens. */
   readonly transaction: ShellTransaction;
   /** Lists the keys that start with `prefix`, quoted for the shell. */
-  keys(prefix: string): Promise<string[]>;
+  keys(prefix: string, countMax?: number, pattern?: KeyPattern): Promise<string[]>;
   /** Describes the locks whose keys start with `prefix`. Returns null if there are none. */
   locks(prefix: string): Promise<Pick<StoreResult, 'text' | 'json'> | null>;
   /** Deletes the items whose keys start with a latin1 string (one character per byte), once the user confirms. */
@@ -49,6 +52,8 @@ export interface StoreContext {
   /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
   show(result: Pick<StoreResult, 'text' | 'json'>): void;
   readonly signal: AbortSignal;
+  /** Whether `set` and `cas` first read the flags that they replace. */
+  readonly warnsOfFlags?: boolean;
 }
 
 interface StoreCommand {
@@ -61,13 +66,19 @@ interface StoreCommand {
   /** The command may run inside a transaction, where `items` operates on that transaction. */
   readonly isAllowedInTransaction?: true;
   run(
-    context: StoreContext & { readonly items: ItemOperations; readonly exact: boolean },
+    context: StoreContext & {
+      readonly items: ItemOperations;
+      readonly exact: boolean;
+      readonly pattern: KeyPattern | undefined;
+    },
     args: readonly (string | Buffer)[],
     write: SetOptions,
   ): Promise<StoreResult>;
 }
 
 const OPTION_USAGE = / \[--.*/;
+const FLAGS_NOTE = 'Flags tell client libraries how a value is encoded. `get` shows them, and the default is 0.';
+const MATCH_NOTE = "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'.";
 const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -75,6 +86,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'get <key>... [--key-base64]',
     summary: 'show the value of one or more items',
     example: 'get a',
+    note: 'To show all items with a key prefix, use `list <prefix>`.',
     isAllowedInTransaction: true,
     async run({ client, items: store }, args) {
       const keys = args.map(argumentText);
@@ -97,9 +109,10 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     },
   },
   set: {
-    usage: 'set <key> <value> [--ttl <seconds> | --keep-ttl]',
+    usage: 'set <key> <value> [--ttl <seconds> | --keep-ttl] [--flags <n>]',
     summary: 'store a value',
     example: 'set a "hello world" --ttl 60',
+    note: FLAGS_NOTE,
     isAllowedInTransaction: true,
     async run({ items }, [key, value = ''], write) {
       await items.set(argumentText(key), value, write);
@@ -107,7 +120,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     },
   },
   add: {
-    usage: 'add <key> <value> [--ttl <seconds>]',
+    usage: 'add <key> <value> [--ttl <seconds>] [--flags <n>]',
     summary: 'store a value only if the key does not exist',
     example: 'add a hello',
     isAllowedInTransaction: true,
@@ -119,9 +132,10 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       ),
   },
   cas: {
-    usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl]',
+    usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl] [--flags <n>]',
     summary: 'store a value only if the item still has the cas unique that `get` showed',
     example: 'cas a 1234 hello',
+    note: FLAGS_NOTE,
     run: async ({ client }, [key, unique, value = ''], write) =>
       successOrFailureResult(
         await client.cas(argumentText(key), value, argumentText(unique), write),
@@ -159,32 +173,35 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       successOrFailureResult(await client.touch(argumentText(key), ttlSeconds), 'touched', 'not found'),
   },
   keys: {
-    usage: 'keys [<prefix>]',
+    usage: 'keys [<prefix>] [--match <pattern>]',
     summary: 'list all keys, or those with a prefix',
     example: 'keys session:',
-    async run({ keys }, [prefix]) {
-      const found = await keys(argumentText(prefix));
+    note: MATCH_NOTE,
+    async run({ keys, pattern }, [prefix]) {
+      const found = await keys(prefixToScan(prefix, pattern), undefined, pattern);
       if (found.length > 0) return { text: found.join('\n'), json: found.map(unquoteWord), isSuccess: true };
-      printWildcardHint(argumentText(prefix));
+      explainEmptyListing(prefix, pattern);
       return remarkResult('none', []);
     },
   },
   list: {
-    usage: 'list [<prefix>]',
+    usage: 'list [<prefix>] [--match <pattern>]',
     summary: 'show all items, or those with a key prefix, in key order',
     example: 'list config:',
-    async run({ client, show, signal }, [prefix]) {
+    note: MATCH_NOTE,
+    async run({ client, show, signal, pattern }, [prefix]) {
       let count = 0;
       for (let after: string | undefined; !signal.aborted && !outputClosed.aborted; ) {
-        const page = await client.list(argumentText(prefix), after === undefined ? {} : { after });
+        const page = await client.list(prefixToScan(prefix, pattern), after === undefined ? {} : { after });
         if (page.size === 0) break;
+        const found = [...page].filter(([key]) => pattern?.matches(Buffer.from(key)) ?? true);
         const withWaiters = async ([key, item]: [string, Item]) =>
           formatItem(key, item, isLockItem(item) ? await describeWaiters(client, key, item) : '');
-        for (const result of await Promise.all([...page].map(withWaiters))) show(result);
-        count += page.size;
+        for (const result of await Promise.all(found.map(withWaiters))) show(result);
+        count += found.length;
         after = [...page.keys()].at(-1);
       }
-      if (count === 0) printWildcardHint(argumentText(prefix));
+      if (count === 0) explainEmptyListing(prefix, pattern);
       const isCutShort = signal.aborted || outputClosed.aborted;
       return remarkResult(`${isCutShort ? 'stopped after ' : ''}${pluralize(count, 'item')}`, { count });
     },
@@ -278,6 +295,7 @@ export function checkRequest(request: StoreRequest): void {
   const hasInvalidOption =
     flagsOf(request).some((flag) => (flag === '--file' ? !takesFile : !command.usage.includes(flag))) ||
     (keepTtl && ttlSeconds !== undefined) ||
+    request.match === '' ||
     (yes && !prefix) ||
     (exact && !rest[0]);
   if (count < min || count > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}${noteOf(command)}`);
@@ -308,10 +326,24 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (keyBase64) rest.forEach(checkBase64Key);
   if (prefix) return context.deletePrefix(parsePrefixToDelete(argumentText(rest[0]), keyBase64));
   const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
-  return command.run({ ...context, items, exact }, args, {
+  const { itemFlags: flags, match } = request;
+  if (context.warnsOfFlags && flags === undefined && (name === 'set' || name === 'cas'))
+    await warnOfReplacedFlags(client, argumentText(rest[0]), name === 'cas' ? rest[1] : undefined);
+  const pattern = match === undefined ? undefined : new KeyPattern(Buffer.from(match));
+  return command.run({ ...context, items, exact, pattern }, args, {
+    ...(flags !== undefined && { flags }),
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
+}
+
+function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): string {
+  return argumentText(pattern?.narrow(Buffer.from(prefix)) ?? prefix);
+}
+
+function explainEmptyListing(prefix: string | Buffer | undefined, pattern?: KeyPattern): void {
+  printWildcardHint(argumentText(prefix));
+  if (pattern?.hasWildcard === false) printError(`Note: ${MATCH_NOTE}`);
 }
 
 function parsePrefixToDelete(text: string, isBase64: boolean): string {

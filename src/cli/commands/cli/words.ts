@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
 import { describeRepeat, parsePath, printWarning } from '../../terminal/command.ts';
-import { parseId } from '../../terminal/options.ts';
+import { parseId, parseItemFlags } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 
 /** Splits a line of `raftkv cli` input into words and options. */
@@ -15,6 +15,10 @@ export interface StoreRequest {
   readonly ttlSeconds?: number | undefined;
   /** `--keep-ttl`. */
   readonly keepTtl?: boolean | undefined;
+  /** `--flags`. */
+  readonly itemFlags?: number | undefined;
+  /** `--match`. */
+  readonly match?: string | undefined;
   /** `--key-base64`. */
   readonly keyBase64?: boolean | undefined;
   /** `--prefix`: the key is a prefix. */
@@ -28,9 +32,10 @@ export interface StoreRequest {
 }
 
 /** Returns the options that a request uses. */
-export function flagsOf({ ttlSeconds, keepTtl, keyBase64, prefix, exact, yes, fileValue }: StoreRequest): string[] {
-  const values = { ttl: ttlSeconds, 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes, file: fileValue };
-  return Object.entries(values).flatMap(([name, value]) => (value ? `--${name}` : []));
+export function flagsOf(request: StoreRequest): string[] {
+  const { ttlSeconds: ttl, keepTtl, itemFlags: flags, match, keyBase64, prefix, exact, yes, fileValue: file } = request;
+  const values = { ttl, 'keep-ttl': keepTtl, flags, match, 'key-base64': keyBase64, prefix, exact, yes, file };
+  return Object.entries(values).flatMap(([name, value]) => (value === undefined || value === false ? [] : `--${name}`));
 }
 
 /** Not an error, because released versions accept these options. */
@@ -114,6 +119,8 @@ export function parseRequest(text: string): StoreRequest {
     const options = {
       ttl: { type: 'string', multiple: true },
       file: { type: 'string', multiple: true },
+      flags: { type: 'string', multiple: true },
+      match: { type: 'string', multiple: true },
       'keep-ttl': { type: 'boolean' },
       'key-base64': { type: 'boolean' },
       prefix: { type: 'boolean' },
@@ -122,10 +129,12 @@ export function parseRequest(text: string): StoreRequest {
     } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = parseLast('--ttl', values.ttl, parseId);
+    const itemFlags = parseLast('--flags', values.flags, parseItemFlags);
+    const match = parseLast('--match', values.match, String);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = parseLast('--file', values.file, (text) => readFileSync(parsePath(text, '--file')));
     const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes } = values;
-    return { words: positionals, ttlSeconds, keepTtl, keyBase64, prefix, exact, yes, fileValue };
+    return { words: positionals, ttlSeconds, keepTtl, itemFlags, match, keyBase64, prefix, exact, yes, fileValue };
   } catch (error) {
     if (error instanceof TypeError) throw new UsageError(error.message);
     throw error;

@@ -106,7 +106,10 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   // The netcat example does not work with TLS or passwords, and Windows has no netcat.
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
-  const tryIt = isOpen && node && thisPlatform.shell === 'posix' ? sampleLine(node) : 'raftkv cli set a hello';
+  const tryIt =
+    isOpen && node && thisPlatform.shell === 'posix'
+      ? `${sampleLine(node)}\nIn telnet or nc, type help for the syntax.`
+      : 'raftkv cli set a hello';
   const watchIt = pageAddress(config, view) ?? 'raftkv top';
   const dataPage = dataPageAddress(config, view);
   return `

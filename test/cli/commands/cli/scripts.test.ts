@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { describe, expect, it, vi } from 'vitest';
 import { closedPort } from '../../../support/closed-port.ts';
+import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { commandFor, serveCluster, serveScriptedNode } from '../../served-cluster.ts';
 
 function pipe(text: string | Buffer): void {
@@ -19,6 +20,34 @@ describe('raftkv cli in a script', () => {
       stdout: expect.stringMatching(/^a: x\n.*\n$/),
       stderr: 'b: not found\n',
     });
+  });
+
+  it('finds keys and items by a pattern', async () => {
+    const { run } = await serveCluster();
+    pipe('set a:cart:1 x\nset a:user:1 x\nset é:cart:2 x\nkeys --match *:cart:*');
+    expect((await run('cli')).stdout).toMatch(/stored\na:cart:1\né:cart:2\n$/);
+    expect(await run('cli', 'list', 'a:', '--match', '*cart*')).toMatchObject({ stderr: '1 item\n' });
+    expect((await run('cli', 'keys', 'a:', '--match', 'é*')).stdout).toBe('');
+    expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
+    expect((await run('cli', 'delete', 'a', '--prefix', '--yes', '--match', '*cart*')).code).toBe(2);
+  });
+
+  it('sets flags, and warns when it resets them', async () => {
+    const { run } = await serveCluster();
+    const flagsOfItem = async () => JSON.parse((await run('cli', 'get', 'a', '--json')).stdout).flags;
+    await run('cli', 'add', 'a', '1', '--flags', '2');
+    expect([(await run('cli', 'set', 'a', '2', '--flags', '80')).stderr, await flagsOfItem()]).toEqual(['', 80]);
+    expect((await run('cli', 'cas', 'a', '999', '3')).stderr).not.toContain('flags');
+    const warned = { code: 0, stdout: 'stored\n', stderr: expect.stringContaining('--flags 80') };
+    expect([await run('cli', 'set', 'a', '3'), await flagsOfItem()]).toEqual([warned, 0]);
+    expect((await run('cli', 'set', 'a', '4')).stderr).toBe('');
+    expect((await run('cli', 'incr', 'a', '--flags', '0')).code).toBe(2);
+  });
+
+  it.each(['-Xmx512m', '---\nsecret: 1', '-cp lib/app.jar'])('explains how to store %j', async (value) => {
+    const { stderr } = await runCommandInProcess(['cli', 'set', 'a', value]);
+    expect(stderr).toMatch(/put -- before.*--file/);
+    expect(stderr).not.toContain('secret');
   });
 
   it.each(['--ttl 5', '--keep-ttl', '--key-base64', '--file x'])('warns that %s needs a command', async (option) => {

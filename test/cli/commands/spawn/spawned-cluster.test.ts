@@ -92,7 +92,7 @@ describe('the cluster summary', () => {
     follow(3, 3, 1);
     const sample = isWindows
       ? 'raftkv cli set a hello'
-      : "printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002";
+      : "printf 'set a 0 0 5\\r\\nhello\\r\\nget a\\r\\nquit\\r\\n' | nc 127.0.0.1 11002\n  In telnet or nc, type help for the syntax.";
     expect(describeCluster(config, view, 'cluster.json')).toBe(`
 Cluster fake is serving.
 
