@@ -40,6 +40,8 @@ import { createElement, prefersReducedMotion, requireElement, setText } from './
 const FRAME_MS_MAX = 100;
 /** The largest number that a command accepts. */
 const SEED_MAX = 1000;
+/** WebKit throws after 100 changes of the URL in ten seconds, which a held arrow key exceeds. */
+const URL_RETRY_MS = 1000;
 
 const commandInput = requireElement('command') as HTMLInputElement;
 const deletionSelect = requireElement('choice') as HTMLSelectElement;
@@ -52,6 +54,7 @@ let simulation = new Simulation([], 0);
 /** Null while paused. */
 let playback: Playback | null = null;
 let frameRequest = 0;
+let urlRetry: ReturnType<typeof setTimeout> | undefined;
 /** The user's commands up to the latest moment reached, so that the slider can go forward again after going back. */
 let recording: readonly string[] = [];
 
@@ -71,7 +74,7 @@ function navigateTo(to: LessonPosition, nextPlayback: Playback | null = null, re
   setText(requireElement('notice'), '');
   showCommandError('');
   show(to);
-  if (location.hash !== toUrlHash(position)) history.replaceState(null, '', toUrlHash(position));
+  showInUrl(toUrlHash(position));
   cancelAnimationFrame(frameRequest);
   if (playback !== null) requestFrame(performance.now());
   // Scroll back to the question if it is above the viewport. In free play, keep the scroll position so that buttons
@@ -79,6 +82,15 @@ function navigateTo(to: LessonPosition, nextPlayback: Playback | null = null, re
   if (isNewLesson) scrollTo(0, 0);
   else if (position.userCommands === null && requireElement('question').getBoundingClientRect().top < 0)
     requireElement('question').scrollIntoView();
+}
+
+function showInUrl(hash: string): void {
+  clearTimeout(urlRetry);
+  try {
+    if (location.hash !== hash) history.replaceState(null, '', hash);
+  } catch {
+    urlRetry = setTimeout(() => showInUrl(hash), URL_RETRY_MS);
+  }
 }
 
 function requestFrame(lastFrameAtMs: number): void {
@@ -156,7 +168,7 @@ async function copyLink(): Promise<void> {
   navigateTo(position, null, recording);
   const notice = requireElement('notice');
   try {
-    await navigator.clipboard.writeText(location.href);
+    await navigator.clipboard.writeText(new URL(toUrlHash(position), location.href).href);
     setText(notice, 'Copied a link that replays this run up to now.');
   } catch {
     // There is no clipboard on a page that is served over plain HTTP, as a node's admin port may be.

@@ -35,11 +35,12 @@ export const COLUMNS: readonly Column[] = [
   },
   {
     name: 'Lag',
-    cell: (_sample, { id }, view) => {
+    cell: (_sample, { id, reachable }, view) => {
       const leader = findLeader(view);
       if (leader?.id === id) return cell(UNKNOWN_PLACEHOLDER, 'leader');
       const follower = leader?.sample?.followers.find((one) => one.id === id);
-      if (follower === undefined) return UNKNOWN_CELL;
+      // A new leader counts its whole log as the lag of a node that has never responded.
+      if (follower === undefined || (!reachable && follower.roundTripMs === null)) return UNKNOWN_CELL;
       return cell(countText(follower.lagEntries), `heartbeat ${millisecondsText(follower.roundTripMs)}`);
     },
   },

@@ -1,3 +1,4 @@
+import '../polyfills/language.ts';
 import uPlot from 'uplot';
 import { durationText } from '../../base/format.ts';
 import type { Chart, Series } from './charts.ts';

@@ -12,7 +12,8 @@ const view = viewWith({}, [
   { sample: null, reachable: false, silentMs: 65_000 },
 ]);
 
-function textsOf({ nodes }: ClusterView, i: number): Record<string, string> {
+function textsOf(view: ClusterView, i: number): Record<string, string> {
+  const { nodes } = view;
   const cells = nodes[i] === undefined ? [] : buildNodeCells(nodes[i], view);
   return Object.fromEntries(
     COLUMNS.map(({ name }, column) => [name, `${cells[column]?.text} ${cells[column]?.detail}`]),
@@ -34,6 +35,12 @@ it("formats each node's statistics, with the lag reported by the leader", () => 
     Build: '0.1.0 ',
   });
   expect(new Set(Object.values(textsOf(view, 2)))).toEqual(new Set(['– ']));
+});
+
+it('shows no lag for a node that is down, because a new leader does not know it', () => {
+  const leader = sampleWith({ role: 'leader', followers: [{ id: 2, lagEntries: 51, roundTripMs: null }] });
+  const killed = viewWith({}, [{ sample: leader }, { sample: sampleWith({}), reachable: false }]);
+  expect(textsOf(killed, 1)).toMatchObject({ Lag: '– ' });
 });
 
 it('only cells with a limit have a meter', () => {
