@@ -140,6 +140,18 @@ for (const proxy of HTTP_PROXIES)
       for (const round of await Promise.all(rounds)) expect(round).toContain(200);
     });
 
+    it("lets the data page save and search, but not another port's page", async () => {
+      const port = await (await startNodes(proxy)).startProxy();
+      const { id } = JSON.parse((await ask(port, 'GET /whoami')).body).cluster;
+      const save = async (cluster: string, originPort: number) => {
+        const headers = { host: `127.0.0.1:${port}`, origin: `http://127.0.0.1:${originPort}` };
+        const line = `PUT /items/a:cart:1?cluster=${cluster}&requestId=${randomUUID()}`;
+        return (await ask(port, line, { headers, body: '1' })).status;
+      };
+      expect([await save(id, port), await save('another', port), await save(id, port + 1)]).toEqual([204, 421, 403]);
+      expect((await ask(port, `GET /items?cluster=${id}&match=*:cart:*`)).body).toContain('a:cart:1');
+    });
+
     it('passes on REQUEST_IDS_FULL, also while a node is down', async () => {
       const { cluster, startProxy } = await startNodes(proxy, {
         limits: { itemBytesMax: 64 * 1024, storeBytesMax: 1024 * 1024 },
