@@ -12,8 +12,12 @@
 // Give `jobs:` a storage quota, and keep the other two prefixes outside it. If jobs filled the whole store, it would
 // reject the workers' locks, and the queue would never drain.
 import { randomInt, randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead } from 'raftkv';
+
+/** Names the holder of a lock in `raftkv cli locks` and on the data page. */
+const LABEL = `${hostname()} pid ${process.pid}`;
 
 /**
  * How many jobs of a queue run at once, in all workers together. Workers lock whole partitions, because most claims
@@ -143,7 +147,7 @@ export async function work(store, queue, options, handler) {
 async function runPartition(worker, partition, unassigned) {
   const { store, queue, ttlSeconds, onError } = worker;
   const lockKey = `job-locks:${keyPart(queue)}:${partition}`;
-  await lead(store, lockKey, { ttlSeconds, signal: unassigned }, async ({ transact, signal }) => {
+  await lead(store, lockKey, { ttlSeconds, value: LABEL, signal: unassigned }, async ({ transact, signal }) => {
     while (!signal.aborted) {
       try {
         for await (const key of dueKeys(worker, `${todoPrefix(queue)}${partition}:`, signal))

@@ -73,6 +73,7 @@ TLS_REFUSALS = re.compile('CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|WRONG_VERSIO
 # These hold for every copy of a request. Any other error describes only one attempt.
 FINAL_ERRORS = (404, 409, 412, 507)
 UNKNOWN_PARAMETER = re.compile('the parameter .?requestId.? is unknown')
+UNKNOWN_CLUSTER_PARAMETER = re.compile('the parameter .?cluster.? is unknown')
 UPGRADE_HINT = 'Writes need request IDs. Upgrade all nodes to raftkv 1.1.0 or later, then run `raftkv upgrade finish`.'
 IDS_FULL_HINT = 'The records of request IDs are full (REQUEST_IDS_FULL). See "Request IDs" in docs/guides/sizing.md.'
 # Nodes before 1.2.0 report an unknown route with this message, and without a reason.
@@ -159,16 +160,19 @@ class RaftkvError(Exception):
 
 
 class Store:
-    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix=None):
+    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix=None, cluster=None):
         """`nodes` lists each node's 'host:httpPort' or URL, and `tls` is an ssl.SSLContext. `timeout` is in seconds.
 
         A write that may have been applied is resent for at most nine minutes. `marker_prefix` is ignored.
+        With `cluster`, a name or id, it skips the nodes of other clusters, and those before 1.3.0, which cannot check.
         """
+        if cluster == '':
+            raise ValueError("cluster must be a cluster's name or id, or None.")
         nodes = [] if isinstance(nodes, str) else list(dict.fromkeys(_address(node, tls) for node in nodes))
         if not nodes:
             raise ValueError(NODES_HINT)
         self._nodes = nodes
-        self._tls, self._timeout = tls, timeout
+        self._tls, self._timeout, self._cluster = tls, timeout, cluster
         self._pools = {}
         self._has_reached_node = self._has_warned_of_data = False
         login = base64.b64encode(f'{user}:{password}'.encode()).decode()
@@ -302,7 +306,7 @@ class Store:
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages.
 
         Logs a warning to the logger `raftkv` after each `timeout` without a response. Raises a RaftkvError for a wrong
-        port, certificate or password.
+        port, cluster, certificate or password.
         """
         previous = None
         while True:
@@ -312,7 +316,7 @@ class Store:
                         previous = dict(items)
                         yield dict(items)
             except RaftkvError as error:
-                if error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
+                if error.code != 'NOT_DONE' or error.reason in ('NOT_HTTP', 'UPGRADE_NEEDED'):
                     raise
                 logging.getLogger('raftkv').warning('still trying to follow %r: %s', prefix, error)
 
@@ -368,7 +372,7 @@ class Store:
         try:
             with _fork_guard().request():
                 connection = self._reuse_or_connect(node, method)
-                connection.request(method, path, body, {**self._headers, **headers})
+                connection.request(method, _with_cluster(path, self._cluster), body, {**self._headers, **headers})
                 if not wait:
                     return self._receive(node, connection, method, path)
             # Waits outside OpenSSL, so that a fork can go ahead.
@@ -398,14 +402,19 @@ class Store:
         is_from_node = _is_from_item_api(method, path, result)
         self._has_reached_node |= is_from_node
         details = _json_object(result.body) if is_from_node and status >= 400 else {}
+        if UNKNOWN_CLUSTER_PARAMETER.match(details.get('error', '')):
+            message = f'{node} cannot check `cluster`. Upgrade it to raftkv 1.3.0 or later, or omit the option.'
+            return Response(failure=RaftkvError('NOT_DONE', message, 'UPGRADE_NEEDED'))
         is_old_node = UNKNOWN_PARAMETER.match(details.get('error', ''))
         if is_old_node or details.get('reason') == 'UPGRADE_NEEDED':
             cause = 'runs an older release' if is_old_node else 'reports that the cluster level is too low'
             return Response(failure=RaftkvError('NOT_DONE', f'{node} {cause}. {UPGRADE_HINT}', 'UPGRADE_NEEDED'))
+        # A proxy may have resent the write, and passes on only the last response. Nodes send neither header.
+        is_proxied = not is_from_node or 'Via' in response.headers or 'Server' in response.headers
+        if details.get('reason') == 'WRONG_CLUSTER':
+            return Response(failure=_error(result), is_uncertain=is_proxied)
         if status in (500, 502, 503, 504):
             cause = f'{details["error"]}. {details["remedy"]}' if is_from_node else f'{status} {response.reason}'
-            # A proxy may have resent the write, and passes on only the last response. Nodes send neither header.
-            is_proxied = not is_from_node or 'Via' in response.headers or 'Server' in response.headers
             failure = RaftkvError('NOT_DONE', f'{node}: {cause}', details.get('reason'))
             return Response(failure=failure, is_uncertain=status != 503 or is_proxied)
         if not is_from_node:
@@ -595,6 +604,13 @@ def _path(key):
 
 def _with_request_id(path, request_id):
     return f'{path}?requestId={quote(request_id, safe="")}'
+
+
+def _with_cluster(path, cluster):
+    # The `next` path of a listing already has it.
+    if cluster is None or '&cluster=' in path:
+        return path
+    return f'{path}{"&" if "?" in path else "?"}cluster={quote(cluster, safe="")}'
 
 
 def _body(operations):

@@ -87,6 +87,7 @@ describe.skipIf(!hasPython)('the Python client', () => {
       `[serve(404, b'{"code":"NOT_FOUND","reason":"UNKNOWN_ROUTE","error":"","remedy":""}')]`,
       /^MESSAGE_INVALID/,
     ],
+    ['another cluster', "[node], cluster='another'", /^REQUEST_REFUSED.*not "another"/],
     ["another server's 200", `[serve(200, b'{}')]`, /MESSAGE_INVALID.*httpPort/],
     [
       'TLS on a plain port',
@@ -122,6 +123,20 @@ commit_all(op='set', value='')
 commit_all(op='delete'), store.delete(binary)
 print(listed == keys, list(store.keys('p&')))`);
     expect(lines).toEqual(['True []']);
+  });
+
+  it('skips the nodes that are not known to be of its cluster, also across pages', async () => {
+    const { id } = JSON.parse((await ask(Number(cluster.node(1).httpPort), 'GET /whoami')).body).cluster;
+    const lines = await python(`
+other = serve(421, b'{"code":"REQUEST_REFUSED","reason":"WRONG_CLUSTER","error":"","remedy":""}')
+old = serve(400, b'{"code":"REQUEST_INVALID","error":"the parameter cluster is unknown","remedy":""}')
+store = Store([other, old, node], cluster='${id}', timeout=120)
+store._pool().node = other
+store.set('c:1', ''), store.set('c:2', '')
+send = store._send
+store._send = lambda method, path: send(method, path if 'limit=' in path else path + '&limit=1')
+print(list(store.keys('c:')))`);
+    expect(lines).toEqual(["['c:1', 'c:2']"]);
   });
 
   it('logs a warning and keeps following while all nodes are down', async () => {
