@@ -35,9 +35,10 @@ async function measure(cluster: Cluster, items: number, durationMs: number): Pro
     ['/items?separator=:&values=false', 'prefixes', FOLDERS],
     ['/items?separator=:&values=false&prefix=app7:', 'prefixes', 1],
     ['/locks', 'locks', LOCKS],
+    [`/items?values=false&match=*:user:${items - 1}*`, 'items', 1],
   ] as const;
   for (const [path, field, count] of listings) {
-    const list = async () => equal(JSON.parse((await ask(httpPort, `GET ${path}`)).body)[field].length, count);
+    const list = async () => equal(await countEntries(httpPort, path, field), count);
     const timesMs: number[] = [];
     const quietMs = await probe(quietClient, async () => {
       for (const endMs = performance.now() + durationMs; performance.now() < endMs; )
@@ -47,4 +48,10 @@ async function measure(cluster: Cluster, items: number, durationMs: number): Pro
     compare('  the quiet client meanwhile', quietMs, baselineMs);
   }
   console.log(`  ${await residentMib()} MiB resident afterward`);
+}
+
+/** Reads all pages, so a search takes as long as for the last key of the store. */
+async function countEntries(httpPort: number, path: string, field: string): Promise<number> {
+  const page = JSON.parse((await ask(httpPort, `GET ${path}`)).body);
+  return page[field].length + (page.next === null ? 0 : await countEntries(httpPort, page.next, field));
 }

@@ -31,6 +31,10 @@ const BAD_MATCH = badRequestReply(
   `match must be 1 to ${PATTERN_BYTES_MAX} bytes long, and cannot be combined with separator`,
   'Send a pattern for whole keys, such as *:cart:*, or omit it.',
 );
+export const NEXT_PAGE_REMEDY =
+  'For the next page, request the path in `next` as it is. GET /openapi.json describes all parameters.';
+const MISPLACED_NEXT = badRequestReply('`next` is a path, not a value for from or position', NEXT_PAGE_REMEDY);
+const NEXT_PATH_PATTERN = /^\/(items|locks)\?prefix=[^&]*&from=/;
 
 const bytesOf = (text = ''): Buffer => Buffer.from(text, 'latin1');
 const hasKeyLength = ({ length }: string): boolean => length > 0 && length <= KEY_BYTES_MAX;
@@ -44,10 +48,11 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
   const [limit, values = 'true', separator, match] = PAGE_PARAMETERS.map((name) => query.get(name));
   const names: string[] = [];
   if (query.has('key')) readQuery(queryText, [...query.keys()], names);
+  if (!isStream && hasMisplacedNext(query)) return MISPLACED_NEXT;
   if (Math.max(key.length, from.length) > KEY_BYTES_MAX || !names.every(hasKeyLength)) return BAD_KEY;
   if (isStream && PAGE_PARAMETERS.some((name) => query.has(name))) return NOT_FOR_STREAMS;
   if (names.length > 0 && RANGE_PARAMETERS.some((name) => query.has(name))) return NOT_WITH_KEYS;
-  if (limit !== undefined && !/^[1-9]\d{0,14}$/.test(limit)) return BAD_LIMIT;
+  if (limit !== undefined && !/^[1-9]\d*$/.test(limit)) return BAD_LIMIT;
   if (values !== 'true' && values !== 'false') return BAD_VALUES;
   if (separator !== undefined && !hasKeyLength(separator)) return BAD_SEPARATOR;
   if (match !== undefined && (match === '' || match.length > PATTERN_BYTES_MAX || separator)) return BAD_MATCH;
@@ -56,10 +61,18 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
     ...{ kind: 'listing', key, from, position: null, isExact: false, omitsValues: values === 'false' },
     cluster: query.get('cluster'),
     ...(pattern && { pattern, key: pattern.narrow(key) ?? key, isExact: !pattern.hasWildcard }),
-    ...(limit !== undefined && { itemsMax: Number(limit) }),
+    ...(limit !== undefined && { itemsMax: Math.min(Number(limit), Number.MAX_SAFE_INTEGER) }),
     ...(separator !== undefined && { separator: bytesOf(separator) }),
     ...(names.length > 0 && { key: bytesOf(names[0]), isExact: true, namedKeys: [...new Set(names)].map(bytesOf) }),
   };
+}
+
+/** Such a caller would get the first page forever. */
+function hasMisplacedNext(query: Query): boolean {
+  const [prefix, from = '', position = ''] = ['prefix', 'from', 'position'].map((name) => query.get(name));
+  // A key can look like a path too, and a real `next` may then start at it.
+  const mayBeKey = prefix !== undefined && from.startsWith(prefix);
+  return NEXT_PATH_PATTERN.test(position) || (NEXT_PATH_PATTERN.test(from) && !mayBeKey);
 }
 
 /** @param next the first key of the next page */

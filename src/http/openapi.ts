@@ -90,7 +90,10 @@ const BODY_CONTENT_BY_TYPE = {
           op: { type: 'string', enum: Object.keys(OPERATIONS) },
           ...KEY_PROPERTIES,
           ...VALUE_PROPERTIES,
-          ttl: integerSchema('The TTL in seconds. For sumup and sumdown, it applies only to a new counter.'),
+          // A union would change the type of this field in generated clients.
+          ttl: integerSchema(
+            'The TTL in seconds. For sumup and sumdown, it applies only to a new counter. The string "never" is accepted too, with which touch removes a TTL.',
+          ),
           keepTtl: { type: 'boolean', description: 'For set and cas: keeps the expiration time of an existing item.' },
           cas: stringSchema(
             'For cas and check: the expected ETag without quotes. For check, 0 if the item must not exist.',

@@ -4,10 +4,10 @@ import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request, type RequestId } from '../requests/request.ts';
 import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
-import { type OwnCluster, rejectionOfCluster } from './cluster-check.ts';
+import { coversCluster, type OwnCluster, rejectionOfCluster } from './cluster-check.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
-import { readListing } from './listings.ts';
+import { NEXT_PAGE_REMEDY, readListing } from './listings.ts';
 import { OPENAPI_RESPONSE } from './openapi.ts';
 import {
   BAD_KEY,
@@ -264,7 +264,7 @@ export class HttpParser<User = unknown> extends Request {
   ): number {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
-    if (typeof query === 'string') return this.replyWith(badRequestReply(query), consumed);
+    if (typeof query === 'string') return this.replyWith(badRequestReply(query, QUERY_REMEDIES[path]), consumed);
     const isStream =
       operation.id === 'listItems' && head.method === 'GET' && prefersEventStream(head.fields.get('accept') ?? '');
     const wrongCluster = rejectionOfCluster(query.get('cluster'), this.cluster);
@@ -293,7 +293,7 @@ export class HttpParser<User = unknown> extends Request {
         return this.#readListing(head, query, operation.id === 'listLocks', isStream, consumed);
       case 'transact':
         return ifMatch + ifNoneMatch === ''
-          ? this.#readTransaction(head, consumed)
+          ? this.#readTransaction(head, query, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
       case 'whoami':
         return this.replyWith(this.whoami(head), consumed);
@@ -311,7 +311,7 @@ export class HttpParser<User = unknown> extends Request {
       if (acceptsRequestId(operation) && hasIdempotencyKey(head)) this.onIdempotencyKeyIgnored(head);
       return null;
     }
-    const rejection = rejectionOfRequestId(id, query);
+    const rejection = rejectionOfRequestId(id, query, this.cluster);
     if (rejection !== null) return rejection;
     this.identity = {
       id,
@@ -427,9 +427,12 @@ export class HttpParser<User = unknown> extends Request {
     return this.complete(isStream ? Command.follow : Command.list, consumed, { ...listing, position, isLocksOnly });
   }
 
-  #readTransaction({ fields }: RequestHead, consumed: number): number {
+  #readTransaction({ fields }: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
-    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), this.identity !== null);
+    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), {
+      hasRequestId: this.identity !== null,
+      coversCluster: (cluster) => coversCluster(cluster, query, this.cluster),
+    });
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
       return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);
@@ -459,10 +462,25 @@ const OPERATION_HEADER_NAMES = new Set(OPERATIONS.flatMap(({ fields = {} }) => O
 /** The headers that web pages may send, and how many seconds a browser may cache the preflight. */
 const CORS_HEADERS = `access-control-allow-headers: ${['authorization', 'content-type', ...OPERATION_HEADER_NAMES].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
 
+/** What people type for the data page. The locations are relative, because a proxy may serve it under a subpath. */
+const BROWSER_REDIRECTS = new Map([
+  ['/', encodeHttpResponse(302, 'location: data\r\n', NO_BYTES)],
+  ['/data/', encodeHttpResponse(302, 'location: ../data\r\n', NO_BYTES)],
+]);
+/** By path, for a query that cannot be read. */
+const QUERY_REMEDIES: Readonly<Record<string, string>> = {
+  [ITEM_PATH]: 'Put a key after the slash. To list items, omit the slash, as in /items?prefix=user:',
+  '/items': NEXT_PAGE_REMEDY,
+  '/locks': NEXT_PAGE_REMEDY,
+};
+
 /** Returns the request's operation, or the response if there is none. */
-function findOperation({ method, path }: RequestHead): Operation | Buffer {
+function findOperation({ method, path, fields }: RequestHead): Operation | Buffer {
   const route = ROUTES[matchRoutePath(path) ?? ''];
-  if (route === undefined) return NO_ROUTE;
+  if (route === undefined) {
+    const isBrowser = method === 'GET' && fields.get('accept')?.startsWith('text/html');
+    return (isBrowser && BROWSER_REDIRECTS.get(path)) || NO_ROUTE;
+  }
   const operation = route[(method === 'HEAD' ? 'GET' : method) as Method];
   if (operation !== undefined) return operation;
   const methods = Object.keys(route).join(', ');
@@ -480,7 +498,7 @@ const BAD_HEAD = badRequestReply(
 const HEAD_TOO_LONG = errorReply({
   status: 431,
   error: `the request line and headers exceed ${HEAD_BYTES_MAX} bytes`,
-  remedy: 'Send fewer or smaller headers and cookies.',
+  remedy: 'Send fewer or smaller headers. A browser sends the cookies of all ports of a host, so use a private window.',
 });
 const NO_ROUTE = errorReply({
   status: 404,

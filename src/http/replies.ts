@@ -12,6 +12,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 const STATUSES = {
   200: ['OK'],
   204: ['No Content'],
+  302: ['Found'],
   400: ['Bad Request', 'REQUEST_INVALID'],
   401: ['Unauthorized', 'ACCESS_REFUSED'],
   403: ['Forbidden', 'ACCESS_REFUSED'],

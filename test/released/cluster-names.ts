@@ -146,6 +146,9 @@ async function useClient(session: Session): Promise<void> {
   await session.run('cli --json incr a 2');
   await session.run('cli --json keys a');
   await session.run('cli --json list a');
+  await session.run('cli --json keys --match a*');
+  await session.run('cli --json list --match a*');
+  await session.run('cli --json set a 3 --keep-ttl --flags 0');
   // These run until they are interrupted, or only in the shell.
   for (const name of ['follow', 'watch', 'begin', 'commit', 'abort']) await session.exitCode(`cli help ${name}`);
   await session.exitCode('cli decr a');

@@ -92,6 +92,13 @@ const REQUESTS: readonly HttpRequest[] = [
   { line: 'GET /locks?prefix=held:' },
   { line: 'GET /locks?prefix=held:&limit=1' },
   { line: 'GET /data' },
+  { line: 'GET /whoami' },
+  { line: 'GET /items?match=tree:*leaf&limit=1' },
+  { line: 'GET /items?match=' },
+  { line: 'PUT /items/tree:leaf?cluster=another', body: 'text' },
+  { line: 'GET /items/tree:leaf?cluster=' },
+  transaction('that removes a TTL', { op: 'touch', key: 'tree:leaf', ttl: 'never' }),
+  { line: 'PUT /items/tree:leaf?ttl=never', body: 'text' },
 ];
 
 /** Returns the status codes, headers, fields and events of the HTTP client API at `base`. */

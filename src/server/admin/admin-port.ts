@@ -427,7 +427,10 @@ function handleClientError(error: NodeJS.ErrnoException, socket: Duplex, clock: 
 
 function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminResponse {
   if (code === 'HPE_HEADER_OVERFLOW')
-    return errorResponse(431, `the request line and headers are longer than ${HEADER_BYTES_MAX} bytes`);
+    return errorResponse(
+      431,
+      `the request line and headers are longer than ${HEADER_BYTES_MAX} bytes; in a browser, use a private window`,
+    );
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
     return errorResponse(408, `no complete request was received within ${REQUEST_TIMEOUT_MS / 1000} s`);
   return errorResponse(

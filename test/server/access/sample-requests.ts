@@ -143,6 +143,10 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
       `?prefix=${percentEncoded(prefix)}`,
       '',
       `?from=${prefix}`,
+      `?match=${prefix}*`,
+      `?prefix=shop:&match=${key}`,
+      `?prefix=${prefix}&match=shop:*`,
+      '?prefix=shop:&match=*&from=a',
       '?prefix=shop:&from=a',
     ].flatMap((query) => [
       [`GET /items${query}`],
@@ -166,7 +170,7 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
     }),
   listLocks: ({ prefix }) => [[`GET /locks?prefix=${prefix}`], ['GET /locks'], ['GET /locks?prefix=shop:&from=a']],
   getDataPage: () => [['GET /data']],
-  whoami: () => [['HEAD /whoami'], ['OPTIONS /items']],
+  whoami: () => [['GET /whoami']],
   describe: () => [['HEAD /openapi.json'], ['OPTIONS /items']],
 };
 

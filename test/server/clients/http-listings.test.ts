@@ -7,6 +7,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { lockIdOf } from '../../../src/base/lock-id.ts';
 import { encodeKey } from '../../../src/memcached/items.ts';
 import type { ClientPortOptions } from '../../../src/server/clients/connection-host.ts';
+import { SEARCHED_KEYS_MAX } from '../../../src/server/requests/listing-survey.ts';
 import { Slot } from '../../../src/server/requests/slots.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -103,6 +104,13 @@ it.each(range(4))('listings agree with a model of random keys (%i)', async (run)
       [...new Set(folders)],
     );
 
+    const parts = range(1 + random.below(4)).map(() => textOf(random.below(2)));
+    const match = parts.join('*') || '*';
+    const model = new RegExp(`^${match.replaceAll('+', '\\+').replaceAll('*', '.*')}$`, 's');
+    const isMatch = ({ key }: { key: string }) => model.test(key);
+    await check(`match=${encodeKey(match)}`, live.filter(isMatch), []);
+    await check(`prefix=${encodeKey(prefix)}&match=${encodeKey(match)}`, selected.filter(isMatch), []);
+
     const names = range(8).map(() => random.pick([random.pick(keys), textOf(1)]));
     const named = [...new Set(names)].flatMap((name) => live.filter(({ key }) => key === name));
     await check(names.map((name) => `key=${encodeKey(name)}`).join('&'), named, []);
@@ -132,6 +140,27 @@ describe('a listing', () => {
     expect(count).toBe(2 * small);
   });
 
+  it('with a pattern ends a page after a bounded number of keys, and skips those outside its start', async () => {
+    const { store, pagesOf } = await serve();
+    await store([...range(SEARCHED_KEYS_MAX).map((i) => ({ key: `a${i}` })), { key: 'b:cart:1' }]);
+    const sizesOf = async (query: string) => (await pagesOf(`/items?${query}`)).map(({ items }) => items.length);
+    expect(await sizesOf('match=*:cart:*')).toEqual([0, 1]);
+    expect(await sizesOf('match=b*:1')).toEqual([1]);
+    await store([{ key: 'a' }]);
+    expect([await sizesOf('prefix=a&match=b*'), await sizesOf('match=a')]).toEqual([[0], [1]]);
+  });
+
+  it('rejects its `next` as a parameter, but pages through keys that look like one', async () => {
+    const { store, get, pagesOf } = await serve();
+    await store(['u1', 'u2', '/items?prefix=&from=1', '/items?prefix=&from=2'].map((key) => ({ key })));
+    const { next } = await get('/items?prefix=u&limit=1');
+    for (const name of ['from', 'position', 'cursor'])
+      expect((await get(`/items?prefix=u&${name}=${encodeURIComponent(next)}`)).remedy).toContain('`next`');
+    expect((await pagesOf('/items?limit=1')).map(({ items }) => items.length)).toEqual([1, 1, 1, 1]);
+    expect((await get(`/items?limit=${2n ** 64n}`)).items).toHaveLength(4);
+    expect((await get('/items/?prefix=u')).remedy).toContain('/items?prefix=');
+  });
+
   it('of named items is one page for 100 keys and 64 KiB, and continues beyond the size of a page', async () => {
     const { store, pagesOf } = await serve();
     const query = range(100)
@@ -143,9 +172,20 @@ describe('a listing', () => {
     expect((await pagesOf(`/items?${query}`)).map(({ items }) => items.length)).toEqual([4, 96]);
   });
 
-  it.each(['limit=0', 'limit=-1', 'limit=', 'values=no', 'separator=', 'key=', 'key=a&prefix=', 'key=a&separator=:'])(
-    'rejects %s',
-    async (query) => expect(await (await serve()).get(`/items?${query}`)).toMatchObject({ code: 'REQUEST_INVALID' }),
+  it.each([
+    'limit=0',
+    'limit=-1',
+    'limit=',
+    'values=no',
+    'separator=',
+    'key=',
+    'key=a&prefix=',
+    'key=a&separator=:',
+    'match=',
+    'match=*&key=a',
+    'match=*&separator=:',
+  ])('rejects %s', async (query) =>
+    expect(await (await serve()).get(`/items?${query}`)).toMatchObject({ code: 'REQUEST_INVALID' }),
   );
 
   it('counts its named keys toward the memory of its connection', async () => {
@@ -195,6 +235,10 @@ describe('a listing', () => {
     ['/items?key=bank:a&key=shop:b', 403],
     ['/items?separator=:', 403],
     ['/items?prefix=shop:&separator=:', 200],
+    ['/items?match=*cart*', 403],
+    ['/items?match=shop*', 403],
+    ['/items?match=shop:*cart*', 200],
+    ['/items?prefix=shop:&match=*cart*', 200],
     ['/locks', 403],
     ['/locks?prefix=shop:', 200],
     ['/data', 200],
@@ -249,6 +293,20 @@ it('a wrong path has a reason, and a missing item has none', async () => {
   const { get } = await serve();
   const errors = await Promise.all(['//items/a', '/item/a', '/items/a'].map(get));
   expect(errors.map(({ reason }) => reason)).toEqual(['UNKNOWN_ROUTE', 'UNKNOWN_ROUTE', undefined]);
+});
+
+it.each(['/', '/data/'])('%s leads a browser to the data page, also under a subpath', async (path) => {
+  const { send } = await serve();
+  const { status, headers } = await send(`GET ${path}`, { headers: { accept: 'text/html,*/*' } });
+  expect([status, new URL(`${headers.location}`, `http://localhost/kv${path}`).pathname]).toEqual([302, '/kv/data']);
+  expect((await send(`GET ${path}`)).status).toBe(404);
+});
+
+it('touch removes a TTL, and keeps the value and flags', async () => {
+  const { send, store, get } = await serve();
+  await store([{ key: 'a', value: 'x', ttl: 5, flags: 2 }]);
+  await send('POST /transactions', { body: JSON.stringify({ operations: [{ op: 'touch', key: 'a', ttl: 'never' }] }) });
+  expect((await get('/items')).items).toMatchObject([{ value: 'x', ttl: null, flags: 2 }]);
 });
 
 it('another site can link to the data page, but neither frame nor fetch it', async () => {
