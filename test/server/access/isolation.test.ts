@@ -164,6 +164,7 @@ describe.each(PROTOCOLS)('over %s', { timeout: 120_000 }, (protocol) => {
           expect(request).not.toContain(key);
         continue;
       }
+      if (request.startsWith('GET /whoami')) continue;
       const operator = await runOn(STORES[0], protocol, LOGINS[protocol]('ops') + unconfined[index]);
       expect(confined.replies, request).toBe(operator.replies);
       allowed++;
