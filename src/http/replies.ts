@@ -12,6 +12,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 const STATUSES = {
   200: ['OK'],
   204: ['No Content'],
+  302: ['Found'],
   400: ['Bad Request', 'REQUEST_INVALID'],
   401: ['Unauthorized', 'ACCESS_REFUSED'],
   403: ['Forbidden', 'ACCESS_REFUSED'],
@@ -20,6 +21,7 @@ const STATUSES = {
   409: ['Conflict', 'NOT_COMMITTED'],
   412: ['Precondition Failed', 'CONDITION_FAILED'],
   413: ['Content Too Large', 'REQUEST_REFUSED'],
+  421: ['Misdirected Request', 'REQUEST_REFUSED'],
   422: ['Unprocessable Content', 'REQUEST_INVALID'],
   431: ['Request Header Fields Too Large', 'REQUEST_INVALID'],
   503: ['Service Unavailable', 'NOT_DONE'],
@@ -29,7 +31,13 @@ const STATUSES = {
 type Status = keyof typeof STATUSES;
 
 /** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
-type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UPGRADE_NEEDED' | 'UNKNOWN_ROUTE';
+type HttpReason =
+  | 'REQUEST_ID_REUSED'
+  | 'REQUEST_DELAYED'
+  | 'REQUEST_IDS_FULL'
+  | 'UPGRADE_NEEDED'
+  | 'UNKNOWN_ROUTE'
+  | 'WRONG_CLUSTER';
 
 interface HttpErrorDetails {
   readonly status: Status;
