@@ -28,8 +28,3 @@ export function rejectionOfCluster(expected: string | undefined, own: OwnCluster
     reason: 'WRONG_CLUSTER',
   });
 }
-
-/** Whether a request that names a cluster in the wrong place has reached the right one anyway. */
-export function coversCluster(misplaced: string, query: ReadonlyMap<string, string>, own: OwnCluster): boolean {
-  return query.has('cluster') || misplaced === own.name || misplaced === own.id;
-}

@@ -19,29 +19,15 @@ const EXPIRY = {
     /^((keep)?ttl|timetolive|expir(es?|y|ation)(in|at|after|time)?|exptime|maxage|lease|[ep]x)(s|secs?|seconds|ms)?$/,
   advice: 'give each operation its own ttl or keepTtl',
 };
-const CLUSTER = {
-  names: /^cluster(name|id)?$/,
-  advice: 'put it into the URL, as in /transactions?cluster=NAME',
-};
-
-/** The guarantees that a request has without such fields. */
-export interface Guarantees {
-  readonly hasRequestId: boolean;
-  /** Whether it does no harm to ignore this cluster name or id. */
-  coversCluster(cluster: string): boolean;
-}
 
 /** Returns an error message for the first such field, or null. */
-export function findMisplacedField(body: Readonly<Record<string, unknown>>, guarantees?: Guarantees): string | null {
+export function findMisplacedField(body: Readonly<Record<string, unknown>>, hasRequestId: boolean): string | null {
   const { options } = body;
   for (const [name, value] of [...Object.entries(body), ...Object.entries(options instanceof Object ? options : {})]) {
     if (name === 'operations' || isUnset(value)) continue;
     const normalized = name.toLowerCase().replace(/[-_]/g, '');
-    const kind = [REQUEST_ID, CONDITION, EXPIRY, CLUSTER].find(({ names }) => names.test(normalized));
-    const isHonored =
-      (kind === REQUEST_ID && guarantees?.hasRequestId) ||
-      (kind === CLUSTER && (typeof value !== 'string' || guarantees?.coversCluster(value))) ||
-      (kind === EXPIRY && value === 0);
+    const kind = [REQUEST_ID, CONDITION, EXPIRY].find(({ names }) => names.test(normalized));
+    const isHonored = (kind === REQUEST_ID && hasRequestId) || (kind === EXPIRY && value === 0);
     if (kind !== undefined && !isHonored) return `the field ${previewValue(name)} would be ignored: ${kind.advice}`;
   }
   return null;

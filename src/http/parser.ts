@@ -4,7 +4,7 @@ import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, ITEM_OVERHEAD_BYTES, type ParserLimits, Request, type RequestId } from '../requests/request.ts';
 import { parseWait, WAIT_MS_MAX, WAITING_VALUE_BYTES_MAX } from '../requests/wait.ts';
 import { countChunkDataBytes, FRAMING_BYTES_MAX, findChunkedBodyEnd, joinChunks } from './chunks.ts';
-import { coversCluster, type OwnCluster, rejectionOfCluster } from './cluster-check.ts';
+import { type OwnCluster, rejectionOfCluster } from './cluster-check.ts';
 import { prefersEventStream } from './events.ts';
 import { bodyLengthOf, canBeginRequest, type RequestHead, readHead } from './head.ts';
 import { NEXT_PAGE_REMEDY, readListing } from './listings.ts';
@@ -293,7 +293,7 @@ export class HttpParser<User = unknown> extends Request {
         return this.#readListing(head, query, operation.id === 'listLocks', isStream, consumed);
       case 'transact':
         return ifMatch + ifNoneMatch === ''
-          ? this.#readTransaction(head, query, consumed)
+          ? this.#readTransaction(head, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
       case 'whoami':
         return this.replyWith(this.whoami(head), consumed);
@@ -311,7 +311,7 @@ export class HttpParser<User = unknown> extends Request {
       if (acceptsRequestId(operation) && hasIdempotencyKey(head)) this.onIdempotencyKeyIgnored(head);
       return null;
     }
-    const rejection = rejectionOfRequestId(id, query, this.cluster);
+    const rejection = rejectionOfRequestId(id, query);
     if (rejection !== null) return rejection;
     this.identity = {
       id,
@@ -427,12 +427,9 @@ export class HttpParser<User = unknown> extends Request {
     return this.complete(isStream ? Command.follow : Command.list, consumed, { ...listing, position, isLocksOnly });
   }
 
-  #readTransaction({ fields }: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
+  #readTransaction({ fields }: RequestHead, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
-    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), {
-      hasRequestId: this.identity !== null,
-      coversCluster: (cluster) => coversCluster(cluster, query, this.cluster),
-    });
+    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), this.identity !== null);
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
       return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);

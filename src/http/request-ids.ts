@@ -1,5 +1,4 @@
 import { previewValue } from '../base/errors.ts';
-import { coversCluster, type OwnCluster } from './cluster-check.ts';
 import type { RequestHead } from './head.ts';
 import { badRequestReply } from './replies.ts';
 import { type Operation, REQUEST_ID_BYTES_MAX, WRITE_PARAMETERS } from './routes.ts';
@@ -32,7 +31,7 @@ const BAD_LENGTH = badRequestReply(
 );
 
 /** Returns the response that rejects an ID, or null if it is valid. */
-export function rejectionOfRequestId(id: string, query: Query, own: OwnCluster): Buffer | null {
+export function rejectionOfRequestId(id: string, query: Query): Buffer | null {
   if (id === '' || id.length > REQUEST_ID_BYTES_MAX) return BAD_LENGTH;
   if (PLACEHOLDER_PATTERNS.some((pattern) => pattern.test(id.trim()))) {
     const error = `the requestId ${previewValue(id)} comes from a variable that was not set or not expanded`;
@@ -40,17 +39,12 @@ export function rejectionOfRequestId(id: string, query: Query, own: OwnCluster):
   }
   if (!id.includes('=')) return null;
   for (const [, name = ''] of id.matchAll(SWALLOWED_PARAMETER_PATTERN)) {
-    if (query.has(name) || (name.toLowerCase() === 'cluster' && !endsInOtherCluster(id, query, own))) continue;
+    // Released nodes accept IDs such as `job=7/cluster=eu`.
+    if (query.has(name) || name.toLowerCase() === 'cluster') continue;
     const error = `the requestId contains the parameter ${name}, which would be ignored; nothing was changed`;
     return badRequestReply(error, `Separate parameters with a plain &, as in ?requestId=ID&${name}=VALUE.`);
   }
   return null;
-}
-
-/** Unlike the names of other parameters, `cluster=` is a natural part of an ID, as in `cluster=eu/job=7`. */
-function endsInOtherCluster(id: string, query: Query, own: OwnCluster): boolean {
-  const cluster = /.cluster=([\w.-]+)$/.exec(id)?.[1];
-  return cluster !== undefined && !coversCluster(cluster, query, own);
 }
 
 /** These have fixed positions, even if they are absent, because the hashes of released requests must never change. */

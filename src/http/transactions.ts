@@ -11,7 +11,7 @@ import { Op, WriteCommand } from '../kv/operations/operations.ts';
 import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
-import { findMisplacedField, type Guarantees } from './misplaced-fields.ts';
+import { findMisplacedField } from './misplaced-fields.ts';
 import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_RULE, TTL_SECONDS_MAX } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
@@ -72,7 +72,7 @@ export function readTransaction(
   body: Buffer,
   itemBytesMax: number,
   nowMs: number,
-  guarantees?: Guarantees,
+  hasRequestId = false,
 ): TransactionRequest | string {
   if (!isWithinStructureLimit(body)) return `the body has too many JSON elements: ${OPERATIONS_LIMIT}`;
   if (!isUtf8(body)) return 'the body is not valid UTF-8';
@@ -85,7 +85,7 @@ export function readTransaction(
   const operations: unknown = Object(content).operations;
   if (!Array.isArray(operations) || operations.length === 0) return 'the body must be {"operations": [ … ]}';
   if (operations.length > TRANSACTION_COMMANDS_MAX) return `the transaction is too large: ${OPERATIONS_LIMIT}`;
-  const misplaced = findMisplacedField(Object(content), guarantees);
+  const misplaced = findMisplacedField(Object(content), hasRequestId);
   if (misplaced !== null) return misplaced;
   const list = new CommandList(0, body.length);
   const commands: Command[] = [];

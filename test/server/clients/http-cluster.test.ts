@@ -64,16 +64,12 @@ describe('a request that names a cluster', () => {
   });
 
   it.each([
-    ['', { cluster: 'staging' }, 400],
-    ['', { cluster: 'live' }, 200],
-    ['cluster=live', { cluster: 'eu' }, 200],
-    ['requestId=1?cluster=staging', {}, 400],
-    ['requestId=1?cluster=live', {}, 200],
-    ['requestId=cluster=eu/job=7', {}, 200],
-  ])('in the wrong place fails only in another cluster: ?%s %j', async (query, fields, status) => {
+    ['', { cluster: 'eu' }],
+    ['requestId=job=7/cluster=eu', {}],
+  ])('only as a label is served: ?%s %j', async (query, fields) => {
     const { send } = await serve({ cluster: 'live' });
     const body = JSON.stringify({ ...JSON.parse(COUNT.body), ...fields });
-    expect((await send(`POST /transactions?${query}`, { body })).status).toBe(status);
+    expect((await send(`POST /transactions?${query}`, { body })).status).toBe(200);
   });
 });
 
