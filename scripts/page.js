@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { build } from 'esbuild';
+import { bundledPackages } from './bundled-packages.js';
 import { quoteFunctions } from './quoted-source.js';
 
 /**
@@ -21,7 +22,6 @@ export const buildPage = (file) =>
     html: 'page.html',
     entryPoints: [`${SOURCE}/main.ts`, `${SOURCE}/page.css`],
     connect: "'self'",
-    licenses: ['uplot', FONT],
   });
 
 /**
@@ -33,7 +33,6 @@ export const buildDataPage = (file) =>
     html: 'data.html',
     entryPoints: [`${SOURCE}/data.ts`, `${SOURCE}/data.css`],
     connect: "'self'",
-    licenses: ['preact', FONT],
   });
 
 /**
@@ -45,15 +44,14 @@ export const buildLessons = (file) =>
     html: 'learn.html',
     entryPoints: [`${SOURCE}/learn.ts`, `${SOURCE}/learn.css`],
     connect: "'none'",
-    licenses: [FONT],
     ...playerOptions(),
   });
 
 /**
- * `licenses` names the bundled packages, whose license texts must be included in the page.
+ * The page ends with the license texts of the bundled packages.
  * @returns the files and packages that went into the page
  */
-async function joinPage(file, { html, connect, licenses, ...options }) {
+async function joinPage(file, { html, connect, ...options }) {
   const { outputFiles, metafile } = await build({
     outdir: '.',
     write: false,
@@ -90,16 +88,17 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
     )
     .replace('</head>', (end) => `<style>${style}</style>\n${end}`)
     .replace('</body>', (end) => `<script>${script}</script>\n${end}`);
-  writeFileSync(file, `${page}<!--\n${licenses.map(licenseOf).join('\n\n')}\n-->\n`);
   // esbuild does not see the font's package, because `src` has a subset of the font.
-  return [...Object.keys(metafile.inputs), ...licenses.map((name) => `node_modules/${name}`)];
+  const inputs = [...Object.keys(metafile.inputs), `node_modules/${FONT}`];
+  writeFileSync(file, `${page}<!--\n${bundledPackages(inputs).map(licenseOf).join('\n\n')}\n-->\n`);
+  return inputs;
 }
 
 const hashOf = (text) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
 
 /** Returns a package's license without `--`, which would end the enclosing HTML comment. */
-const licenseOf = (name) => {
-  const text = readFileSync(`node_modules/${name}/LICENSE`, 'utf8').trim().replaceAll(/-{2,}/g, '');
+const licenseOf = ({ name, folder }) => {
+  const text = readFileSync(`${folder}/LICENSE`, 'utf8').trim().replaceAll(/-{2,}/g, '');
   return `${name}\n\n${text}`;
 };
 

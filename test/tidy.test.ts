@@ -174,7 +174,7 @@ describe('tidy', () => {
       }
     });
 
-    if (layer === 0 || PURE_MODULES.includes(module)) {
+    if (layer === 0 || PURE_MODULES.includes(module) || dirname(name) === 'page/editing') {
       it(`${name} does no I/O and reads no clock`, () => {
         expect(code).not.toMatch(IMPURE);
         expect(imports.filter((s) => !s.startsWith('.') && !PURE_NODE_MODULES.includes(s))).toEqual([]);

@@ -6,8 +6,9 @@ import { requireElement } from './view/elements.ts';
  * Entry point of the data page, an ordinary client of the HTTP port that serves it.
  *
  *   URL fragment ─▶ route ─▶ poll GET /items, GET /locks ─▶ key list, item pane, lock table
- *   item form ─▶ draft ─▶ change ─▶ POST /transactions, conditional and with a request ID ─▶ notice, undo
+ *   typing, clicks, responses ─▶ state machine ─▶ POST /transactions, and what the page says
  *
- * `store/` has the requests and conversions, and does not touch the DOM; `explorer/` has the Preact components.
+ * `store/` has the requests and conversions, and `editing/` the state machine. Neither touches the DOM. `editor/` sets
+ * up CodeMirror, and `explorer/` has the Preact components.
  */
 render(h(App, null), requireElement('app'));

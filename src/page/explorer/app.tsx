@@ -1,100 +1,92 @@
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
+import { NEW_ITEM } from '../editing/state.ts';
+import { view as viewOf } from '../editing/view.ts';
 import { keyText } from '../store/bytes.ts';
-import { listingPath, readListing } from '../store/reads.ts';
-import { linkTo, type Route, routeOfKey } from '../store/route.ts';
-import { ItemPane, NewItemPane } from './item-pane.tsx';
-import { Breadcrumbs, KeyList } from './key-list.tsx';
-import { LockTable } from './lock-table.tsx';
-import { ReadProblem, UnsavedEdits, WriteNotice } from './notices.tsx';
-import { send } from './send.ts';
-import { Toolbar } from './toolbar.tsx';
-import { TopBar } from './top-bar.tsx';
-import { useDrafts } from './use-drafts.ts';
-import { usePoll } from './use-poll.ts';
-import { useRoute } from './use-route.ts';
-import { useWriter } from './use-writer.ts';
+import { type Item, readItem } from '../store/reads.ts';
+import { routeOfKey } from '../store/route.ts';
+import { Confirmation } from './confirmation.tsx';
+import { ItemPane, NoItem } from './item-pane.tsx';
+import { useListKeys } from './keyboard.ts';
+import { ListingPane, useListing } from './listing-pane.tsx';
+import { ReadProblem, StatusBar } from './notices.tsx';
+import { Tabs, TopBar } from './top-bar.tsx';
+import { type Connection, useConnection } from './use-connection.ts';
+import { useEditing } from './use-editing.ts';
+import { type Polled, usePoll } from './use-poll.ts';
+import { replaceRoute, useRoute } from './use-route.ts';
 
 export function App() {
-  const route = useRoute();
-  const writer = useWriter();
-  const drafts = useDrafts();
-  const { polled, pager } = useListing(route, writer.revision);
-  const listing = polled.last?.data;
-  const isLocks = route.view === 'locks';
-  const layout = route.key !== '' || route.view === 'new' ? 'item' : route.view;
-  const title = isLocks ? 'Locks' : 'Keys';
-  useLayoutEffect(() => {
-    document.title = `${keyText(route.key) || title} – raftkv`;
-    window.onbeforeunload = drafts.byKey.size > 0 || writer.isBusy ? () => true : null;
-  });
-  // Locks rarely are in the folder that was open, so the tabs reset the prefix unless the user needs one.
-  const isConfined = useRef(false);
-  isConfined.current ||= polled.state === 'denied';
-  const tabLink = (view: Route['view']) =>
-    linkTo({ ...route, view, key: '', prefix: isConfined.current ? route.prefix : '' });
+  const [retries, setRetries] = useState(0);
+  const retry = () => setRetries(retries + 1);
+  const { connection, polled } = useConnection(retries);
+  if (connection) return <Explorer {...connection} identityPoll={polled} retries={retries} retry={retry} />;
   return (
     <>
       <TopBar state={polled.state} />
-      <main data-layout={layout}>
-        <h1 class="skip">{title}</h1>
-        <nav class="tabs" aria-label="Views">
-          <a href={tabLink('keys')} aria-current={!isLocks}>
-            Keys
-          </a>
-          <a href={tabLink('locks')} aria-current={isLocks}>
-            Locks
-          </a>
-          <a class="button" href={linkTo(routeOfKey(route, ''))}>
-            New item
-          </a>
-        </nav>
-        <UnsavedEdits route={route} drafts={drafts} />
-        <div class="panes">
-          <section class="listing" aria-label={title}>
-            <Toolbar route={route} />
-            {!isLocks && <Breadcrumbs route={route} />}
-            <ReadProblem
-              polled={polled}
-              retry={writer.refresh}
-              ifDenied="If your user is limited to a prefix, type it above."
-            />
-            {listing &&
-              (isLocks ? (
-                <LockTable route={route} locks={listing.locks} writer={writer} />
-              ) : (
-                <KeyList route={route} listing={listing} />
-              ))}
-            {pager}
-          </section>
-          {route.view === 'new' && <NewItemPane route={route} writer={writer} drafts={drafts} />}
-          {route.key !== '' && <ItemPane key={route.key} route={route} writer={writer} drafts={drafts} />}
-          {layout === 'keys' && <p class="item note">Select a key to see and edit its value.</p>}
-        </div>
-        <WriteNotice writer={writer} />
+      <main>
+        <ReadProblem polled={polled} retry={retry} />
       </main>
     </>
   );
 }
 
-/** Polls one page of the route's keys or locks. */
-function useListing(route: Route, revision: number) {
-  const first = listingPath(route);
-  const [visited, setVisited] = useState([first]);
-  useLayoutEffect(() => setVisited([first]), [first]);
-  const paths = visited[0] === first ? visited : [first];
-  const path = paths.at(-1) ?? first;
-  const polled = usePoll(path, revision, (signal) => readListing(send, path, signal));
-  const next = polled.last?.data.next;
-  const hasPrevious = paths.length > 1;
-  const pager = (next || hasPrevious) && (
-    <nav class="actions" aria-label="Pages">
-      <button type="button" aria-disabled={!hasPrevious} onClick={() => setVisited(paths.slice(0, -1))}>
-        Previous page
-      </button>
-      <button type="button" aria-disabled={!next} onClick={() => next && setVisited([...paths, next])}>
-        Next page
-      </button>
-    </nav>
+interface Props extends Connection {
+  readonly identityPoll: Polled<unknown>;
+  /** Counts the clicks on "Try again". */
+  readonly retries: number;
+  readonly retry: () => void;
+}
+
+function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
+  const route = useRoute();
+  const { state, dispatch, stopWaiting } = useEditing(send);
+  const { revision, notice } = state;
+  const view = viewOf(state);
+  const props = { route, identity, send, view, dispatch };
+  const openKey = route.view === 'new' ? NEW_ITEM : route.key || null;
+  const title = route.view === 'locks' ? 'Locks' : 'Keys';
+
+  const listing = useListing(props, revision + retries);
+  const itemPoll = usePoll<Item | null>(route.key, revision + retries, async (signal, known) => {
+    if (route.key === '') return null;
+    const item = await readItem(send, route.key, signal, known);
+    if (!signal.aborted) dispatch({ kind: 'polled', key: route.key, item, revision });
+    return item;
+  });
+  const polls = [itemPoll, listing.polled, identityPoll];
+  const problem = polls.find((poll) => poll.state !== 'live' && poll.state !== 'loading');
+
+  useListKeys();
+  useLayoutEffect(() => dispatch({ kind: 'open', key: openKey }), [openKey]);
+  useLayoutEffect(() => {
+    const [prefix, ...others] = identity.grants.read;
+    if (prefix && others.length === 0 && location.hash === '') replaceRoute({ ...route, prefix });
+  }, []);
+  useLayoutEffect(() => {
+    const isCreated = notice?.kind === 'applied' && notice.intent.kind === 'save' && notice.intent.formKey === NEW_ITEM;
+    if (isCreated && openKey === NEW_ITEM) replaceRoute(routeOfKey(route, notice.key));
+  }, [notice]);
+  useLayoutEffect(() => {
+    document.title = `${keyText(route.key) || title} – ${identity.cluster.name}`;
+    window.onbeforeunload = view.unsavedKeys.length > 0 || view.isBusy ? () => true : null;
+  });
+
+  return (
+    <>
+      <TopBar state={(problem ?? listing.polled).state} identity={identity}>
+        <Tabs {...props} />
+      </TopBar>
+      <main data-layout={openKey === null ? route.view : 'item'}>
+        <h1 class="skip">{title}</h1>
+        {problem && <ReadProblem polled={problem} retry={retry} readable={identity.grants.read} />}
+        <div class="panes">
+          <ListingPane {...props} {...listing} title={title} />
+          {view.form && <ItemPane key={view.form.key} {...props} form={view.form} />}
+          {!view.form && route.view === 'keys' && <NoItem />}
+        </div>
+        <StatusBar {...props} stopWaiting={stopWaiting} />
+        {view.question && <Confirmation question={view.question} dispatch={dispatch} />}
+      </main>
+    </>
   );
-  return { polled, pager };
 }

@@ -1,66 +1,91 @@
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
+import type { Question } from '../editing/state.ts';
 import { keyText } from '../store/bytes.ts';
-import type { Lock } from '../store/reads.ts';
-import type { Writer } from './use-writer.ts';
+import type { Dispatch } from './use-editing.ts';
 
-interface Props {
-  readonly title: string;
-  readonly action: string;
-  readonly children: ComponentChildren;
-  readonly onConfirm: () => void;
-  readonly onClose: () => void;
-}
-
-export function Confirmation({ title, action, children, onConfirm, onClose }: Props) {
+export function Confirmation({ question, dispatch }: { question: Question; dispatch: Dispatch }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => dialog.current?.showModal(), []);
-  const close = () => dialog.current?.close();
-  const confirm = () => {
-    close();
-    onConfirm();
-  };
+  useLayoutEffect(() => {
+    const element = dialog.current;
+    element?.showModal();
+    // Unlike removing the dialog, closing it gives the focus back.
+    return () => element?.close();
+  }, []);
+  const cancel = () => dispatch({ kind: 'cancel' });
+  const { title, body, action } = wordingOf(question);
   return (
-    <dialog ref={dialog} aria-labelledby="question" onClose={onClose}>
+    <dialog ref={dialog} aria-labelledby="question" onCancel={cancel}>
       <h2 id="question">{title}</h2>
-      {children}
+      {body}
       <div class="actions">
-        <button type="button" onClick={close}>
+        <button type="button" onClick={cancel}>
           Cancel
         </button>
-        <button type="button" class="primary danger" onClick={confirm}>
+        <button
+          type="button"
+          class={question.kind === 'encoded' ? 'danger' : 'primary danger'}
+          onClick={() => dispatch({ kind: 'confirm' })}
+        >
           {action}
         </button>
+        {question.kind === 'encoded' && (
+          <button type="button" class="primary" onClick={() => dispatch({ kind: 'confirm', flags: 0 })}>
+            Save with flags 0
+          </button>
+        )}
       </div>
     </dialog>
   );
 }
 
-/** `lock` must be the one that the user clicked, not the latest one, which may belong to the next holder. */
-export function BreakLock({
-  lock,
-  writer,
-  onClose,
-}: {
-  lock: Pick<Lock, 'key' | 'label' | 'token'>;
-  writer: Writer;
-  onClose: () => void;
-}) {
-  const { key, label, token } = lock;
-  return (
-    <Confirmation
-      title={`Break ${keyText(key)}?`}
-      action="Break lock"
-      onConfirm={() => writer.breakLock(key, token)}
-      onClose={onClose}
-    >
-      <p>
-        It is held by <bdi>{keyText(label) || 'a client with no label'}</bdi>, with token {token}.
-      </p>
-      <p>
-        The holder keeps working until it notices, so <strong>two clients may do the same work at once.</strong> Only
-        writes that check the token are rejected. If you can, stop the holder first. This cannot be undone.
-      </p>
-    </Confirmation>
-  );
+function wordingOf(question: Question): { title: string; body: ComponentChildren; action: string } {
+  switch (question.kind) {
+    case 'delete': {
+      const title = `Delete ${keyText(question.key)}?`;
+      if (!question.isForced)
+        return { title, action: 'Delete item', body: <p>Applications see the deletion at once.</p> };
+      return {
+        title,
+        action: 'Delete anyway',
+        body: (
+          <p>
+            <strong>Another client has just written this item,</strong> so it has not been deleted. You can delete it
+            whatever its value is by then.
+          </p>
+        ),
+      };
+    }
+    case 'break':
+      return {
+        title: `Break ${keyText(question.key)}?`,
+        action: 'Break lock',
+        body: (
+          <>
+            <p>
+              It is held by <bdi>{keyText(question.label) || 'a client with no label'}</bdi>, with token{' '}
+              {question.token}.
+            </p>
+            <p>
+              The holder keeps working until it notices, so <strong>two clients may do the same work at once.</strong>{' '}
+              Only writes that check the token are rejected. If you can, stop the holder first. This cannot be undone.
+            </p>
+          </>
+        ),
+      };
+    case 'encoded':
+      return {
+        title: `Replace the encoded value of ${keyText(question.save.key)}?`,
+        action: `Keep flags ${question.flags}`,
+        body: (
+          <>
+            <p>
+              Its flags are {question.flags}. Client libraries use flags to mark a value as compressed, serialized or a
+              number, and <strong>an application can crash if the value does not match them.</strong>
+            </p>
+            <p>Keep the flags if your value has the same encoding. With flags 0, it is read as a plain string.</p>
+          </>
+        ),
+      };
+  }
 }

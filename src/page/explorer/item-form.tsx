@@ -1,135 +1,130 @@
-import type { ComponentChildren } from 'preact';
-import { useMemo } from 'preact/hooks';
-import { keyText, unescapeBytes } from '../store/bytes.ts';
-import { changeOf, type Draft, hasBrokenJson, startDraft } from '../store/draft.ts';
-import type { Item } from '../store/reads.ts';
-import { parseRoute, type Route, routeOfKey } from '../store/route.ts';
-import type { Drafts } from './use-drafts.ts';
-import { replaceRoute } from './use-route.ts';
-import type { Writer } from './use-writer.ts';
-import { type FieldProps, FormattedValue, StoredValue, ValueField } from './value.tsx';
+import { type Draft, NEW_ITEM } from '../editing/state.ts';
+import type { FormView } from '../editing/view.ts';
+import { type Bytes, encodeUtf8, keyText, unescapeBytes } from '../store/bytes.ts';
+import { covers } from '../store/identity.ts';
+import { Conflict } from './conflict.tsx';
+import { prefixesText } from './notices.tsx';
+import type { PageProps } from './props.ts';
+import { type FieldProps, ValueField } from './value.tsx';
 
-export interface EditorProps {
-  readonly route: Route;
-  readonly writer: Writer;
-  readonly drafts: Drafts;
-}
+const SUGGESTED_TTL_SECONDS = '3600';
 
-/** Follows the stored item until the user types. From then on, another write to the item is a conflict. */
 export function ItemForm({
   route,
-  writer,
-  drafts,
-  item,
-  children,
-}: EditorProps & { item: Item | null; children?: ComponentChildren }) {
-  const isNew = route.view === 'new';
-  const unedited = useMemo(() => startDraft(item, keyText(route.prefix)), [item?.cas, route.prefix]);
-  const draft = drafts.byKey.get(route.key) ?? unedited;
-  const isEdited = draft !== unedited;
-  const isOutdated = draft.base?.cas !== item?.cas;
-  // While a write is pending, the newer version may be the user's own.
-  const hasConflict = isOutdated && !writer.isBusy;
-  const canSave = (isEdited || item === null) && !isOutdated && !writer.isBusy;
-  const breaksJson = useMemo(() => isEdited && hasBrokenJson(draft), [draft]);
-  const edit = (fields: Partial<Draft>) => drafts.set(route.key, { ...draft, ...fields });
-  const fieldProps = { draft, edit, isReadOnly: writer.isBusy };
+  identity,
+  view,
+  dispatch,
+  form,
+  canWrite,
+}: PageProps & { form: FormView; canWrite: boolean }) {
+  const isNew = form.key === NEW_ITEM;
+  const newKey = form.draft.key ?? keyText(route.prefix);
+  const edit = (draft: Draft) => dispatch({ kind: 'edit', draft: isNew ? { key: newKey, ...draft } : draft });
+  const fieldProps = { form, edit, isReadOnly: !canWrite || form.isFrozen };
 
-  async function save(form: HTMLFormElement | null) {
-    const key = isNew ? unescapeBytes(draft.newKey) : route.key;
-    if (!form?.reportValidity() || !(await writer.apply(changeOf(key, draft, item)))) return;
-    drafts.discard(route.key);
-    if (isNew && parseRoute(location.hash).view === 'new') replaceRoute(routeOfKey(route, key));
-  }
-
-  function submit(event: Event & { currentTarget: HTMLFormElement }) {
+  function save(event: Event) {
     event.preventDefault();
-    if (canSave) void save(event.currentTarget);
+    if (!canWrite) return;
+    if (isNew) edit({});
+    dispatch({ kind: 'save' });
   }
 
   return (
     <form
       class="editor"
-      onSubmit={submit}
-      onKeyDown={(event) => event.key === 'Enter' && (event.ctrlKey || event.metaKey) && submit(event)}
+      onSubmit={save}
+      onKeyDown={(event) => event.key === 'Enter' && (event.ctrlKey || event.metaKey) && save(event)}
     >
-      {isNew && <KeyField {...fieldProps} />}
-      <ValueField {...fieldProps} />
-      {breaksJson && <p class="problem">This value is no longer a valid JSON object or array.</p>}
-      {hasConflict && (
-        <div class="problem">
-          <strong role="alert">
-            This item {item ? 'has changed' : 'was deleted or has expired'} since you started editing. Your version is
-            above.
-          </strong>
-          {item && <StoredValue value={item.value} />}
-          <button type="button" onClick={({ currentTarget }) => save(currentTarget.form)}>
-            {item ? 'Overwrite' : 'Recreate'} with my version
-          </button>
+      {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
+      <ValueField {...fieldProps} dispatch={dispatch} />
+      {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'overwrite' })} />}
+      <div class="controls">
+        {canWrite ? <MetadataFields {...fieldProps} /> : <small>You have read-only access to this item.</small>}
+        <div class="actions">
+          {form.isEdited && (
+            <button type="button" disabled={view.isBusy} onClick={() => dispatch({ kind: 'discard' })}>
+              Discard edit
+            </button>
+          )}
+          {canWrite && form.stored && !form.lock && (
+            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
+              Delete
+            </button>
+          )}
+          {canWrite && (
+            <button
+              type="submit"
+              class="primary"
+              title="Ctrl+Enter"
+              aria-disabled={view.isBusy || (!!form.base && !form.isEdited)}
+            >
+              {form.base ? 'Save' : 'Create'}
+            </button>
+          )}
         </div>
-      )}
-      <ExpiryFields {...fieldProps} />
-      <div class="actions">
-        <button type="submit" class="primary" title="Ctrl+Enter" aria-disabled={!canSave}>
-          {draft.base ? 'Save' : 'Create'}
-        </button>
-        {isEdited && (
-          <button type="button" disabled={writer.isBusy} onClick={() => drafts.discard(route.key)}>
-            Discard edit
-          </button>
-        )}
-        {children}
       </div>
-      <FormattedValue draft={draft} />
     </form>
   );
 }
 
-function KeyField({ draft, edit, isReadOnly }: FieldProps) {
+function KeyField({ edit, isReadOnly, text, writable }: FieldProps & { text: string; writable: readonly Bytes[] }) {
+  const key = unescapeBytes(text);
+  const warnings = [
+    /^\s|\s$/.test(text) && 'The key starts or ends with white space.',
+    key !== encodeUtf8(text) &&
+      'In this field, \\xNN stands for a byte and \\\\ for one backslash. Double each backslash to keep it.',
+    !covers(writable, key) && writable.length > 0 && `You can write keys under ${prefixesText(writable)}.`,
+  ];
   return (
-    <label>
-      Key
-      <input
-        required
-        value={draft.newKey}
-        readOnly={isReadOnly}
-        autocapitalize="off"
-        autocomplete="off"
-        spellcheck={false}
-        onInput={({ currentTarget }) => edit({ newKey: currentTarget.value })}
-      />
-    </label>
+    <div>
+      <label>
+        Key
+        <input
+          value={text}
+          readOnly={isReadOnly}
+          autocapitalize="off"
+          autocomplete="off"
+          spellcheck={false}
+          onInput={({ currentTarget }) => edit({ key: currentTarget.value })}
+        />
+      </label>
+      <small class="danger" aria-live="polite">
+        {warnings.filter(Boolean).join(' ')}
+      </small>
+    </div>
   );
 }
 
-function ExpiryFields({ draft, edit, isReadOnly }: FieldProps) {
-  const choice = (expiry: Draft['expiry'], name: string) => (
-    <button type="button" aria-pressed={draft.expiry === expiry} disabled={isReadOnly} onClick={() => edit({ expiry })}>
+function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly }: FieldProps) {
+  // A missing item has no expiration to keep. If it had one, nothing is preselected.
+  const { ttl = !stored && (base?.ttl ?? null) === null ? null : undefined } = draft;
+  const choice = (name: string, isChosen: boolean, chosen: Draft['ttl']) => (
+    <button type="button" aria-pressed={isChosen} onClick={() => edit({ ttl: chosen })}>
       {name}
     </button>
   );
+  const number = (name: string, field: 'ttl' | 'flags', text: string) => (
+    <label class={field}>
+      {name}
+      <input
+        inputMode="numeric"
+        autocomplete="off"
+        value={text}
+        readOnly={isReadOnly}
+        onInput={({ currentTarget }) => edit({ [field]: currentTarget.value })}
+      />
+    </label>
+  );
   return (
-    <div class="fields">
-      <fieldset>
+    <>
+      <fieldset disabled={isReadOnly}>
         <legend>Expiration</legend>
-        {draft.base && choice('keep', 'Unchanged')}
-        {choice('never', 'Never')}
-        {choice('seconds', 'Set TTL')}
+        {stored && choice('Unchanged', ttl === undefined, undefined)}
+        {choice('Never', ttl === null, null)}
+        {choice('Set TTL', typeof ttl === 'string', ttl ?? SUGGESTED_TTL_SECONDS)}
       </fieldset>
-      {draft.expiry === 'seconds' && (
-        <label>
-          TTL in seconds
-          <input
-            type="number"
-            required
-            min={1}
-            max={1e10}
-            value={draft.seconds}
-            readOnly={isReadOnly}
-            onInput={({ currentTarget }) => edit({ seconds: currentTarget.value })}
-          />
-        </label>
-      )}
-    </div>
+      {typeof ttl === 'string' && number('TTL in seconds', 'ttl', ttl)}
+      {number('Flags', 'flags', flags)}
+    </>
   );
 }

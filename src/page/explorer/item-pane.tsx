@@ -1,87 +1,57 @@
-import type { ComponentChildren } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { bytesText, durationText } from '../../base/format.ts';
-import { hasLockId, lockValueOf } from '../../base/lock-id.ts';
+import { useLayoutEffect, useRef } from 'preact/hooks';
+import { bytesText } from '../../base/format.ts';
+import { lockValueOf } from '../../base/lock-id.ts';
+import { NEW_ITEM } from '../editing/state.ts';
+import type { FormView } from '../editing/view.ts';
 import { keyText } from '../store/bytes.ts';
-import { type Item, readItem } from '../store/reads.ts';
-import { linkTo, type Route } from '../store/route.ts';
-import { BreakLock, Confirmation } from './confirmation.tsx';
-import { type EditorProps, ItemForm } from './item-form.tsx';
-import { ReadProblem } from './notices.tsx';
-import { send } from './send.ts';
-import { usePoll } from './use-poll.ts';
+import { ttlText } from '../store/formatting.ts';
+import { covers } from '../store/identity.ts';
+import type { Item } from '../store/reads.ts';
+import { linkTo } from '../store/route.ts';
+import { ItemForm } from './item-form.tsx';
+import type { PageProps } from './props.ts';
 
-const isLock = ({ ttl, value }: Item) => ttl !== null && hasLockId(value);
-
-export function NewItemPane(props: EditorProps) {
-  return (
-    <Pane route={props.route} title="New item">
-      <ItemForm {...props} item={null} />
-    </Pane>
-  );
-}
-
-export function ItemPane(props: EditorProps) {
-  const { route, writer, drafts } = props;
-  const { key } = route;
-  const { revision, written } = writer;
-  const polled = usePoll<Item | null>(key, revision, (signal, known) => readItem(send, key, signal, known));
-  const item =
-    written?.key === key && polled.last && polled.last.revision < revision ? written.item : polled.last?.data;
-  const draft = drafts.byKey.get(key);
-  const [toRemove, setToRemove] = useState<Item | null>(null);
-  const removeButton = item && (
-    <button type="button" class="danger" disabled={writer.isBusy} onClick={() => setToRemove(item)}>
-      {isLock(item) ? 'Break' : 'Delete'}
-    </button>
-  );
-  // Editing a lock would change its token, and so break it without a warning.
-  const lock = item && isLock(item) && !draft ? item : null;
-  // A draft stays accessible even if its item cannot be read.
-  const edited = item === undefined ? draft?.base : item;
-  return (
-    <Pane route={route} title={keyText(key)}>
-      <ReadProblem polled={polled} retry={writer.refresh} />
-      {item && <Facts item={item} />}
-      {item === null && <p class="note">This item does not exist.</p>}
-      {lock && (
-        <div class="actions">
-          <p>
-            This is a lock, held by <bdi>{keyText(lockValueOf(lock.value)) || 'a client with no label'}</bdi>.
-          </p>
-          {removeButton}
-        </div>
-      )}
-      {!lock && edited !== undefined && (
-        <ItemForm {...props} item={edited}>
-          {removeButton}
-        </ItemForm>
-      )}
-      {toRemove && <Removal {...props} item={toRemove} onClose={() => setToRemove(null)} />}
-    </Pane>
-  );
-}
-
-/** Takes the focus when it opens, so that keyboard users need not tab through the rest of the list. */
-function Pane({ route, title, children }: { route: Route; title: string; children: ComponentChildren }) {
+export function ItemPane(props: PageProps & { form: FormView }) {
+  const { route, identity, view, dispatch, form } = props;
+  const { key, stored, lock } = form;
+  const isNew = key === NEW_ITEM;
+  const { write } = identity.grants;
+  const canWrite = isNew ? write.length > 0 : covers(write, key);
   const pane = useRef<HTMLElement>(null);
+  // The list keeps the focus for its arrow keys, unless a narrow screen hides it.
   useLayoutEffect(() => {
-    const keyField = route.view === 'new' ? pane.current?.querySelector('input') : null;
-    (keyField ?? pane.current?.querySelector('h2'))?.focus();
+    if (document.querySelector<HTMLElement>('.rows :focus')?.offsetParent) return;
+    pane.current?.querySelector<HTMLElement>(isNew ? 'input' : 'h2')?.focus();
   }, []);
   return (
     <section ref={pane} class="item" aria-label="Item">
       <a class="back" href={linkTo({ ...route, view: 'keys', key: '' })}>
         Back to the list
       </a>
-      <h2 tabIndex={-1}>{title}</h2>
-      {children}
+      <header>
+        <h2 tabIndex={-1}>{isNew ? 'New item' : keyText(key)}</h2>
+        {stored && <Facts item={stored} />}
+        {stored === null && <p class="facts">This item does not exist.</p>}
+      </header>
+      {lock && (
+        <div class="actions">
+          <p>
+            This is a lock, held by <bdi>{keyText(lockValueOf(lock.value)) || 'a client with no label'}</bdi>.
+          </p>
+          {canWrite && (
+            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
+              Break
+            </button>
+          )}
+        </div>
+      )}
+      {(isNew || form.isEdited || (stored !== undefined && !lock)) && <ItemForm {...props} canWrite={canWrite} />}
     </section>
   );
 }
 
 function Facts({ item: { size, ttl, flags, cas } }: { item: Item }) {
-  const facts = { Size: bytesText(size), TTL: ttl === null ? 'None' : durationText(ttl), Flags: flags, CAS: cas };
+  const facts = { Size: bytesText(size), TTL: ttl === null ? 'None' : ttlText(ttl), Flags: flags, CAS: cas };
   return (
     <dl class="facts">
       {Object.entries(facts).map(([name, value]) => (
@@ -94,18 +64,14 @@ function Facts({ item: { size, ttl, flags, cas } }: { item: Item }) {
   );
 }
 
-function Removal({ item, writer, onClose }: EditorProps & { item: Item; onClose: () => void }) {
-  const { key, value, cas } = item;
-  if (isLock(item))
-    return <BreakLock lock={{ key, label: lockValueOf(value), token: cas }} writer={writer} onClose={onClose} />;
+export function NoItem() {
   return (
-    <Confirmation
-      title={`Delete ${keyText(key)}?`}
-      action="Delete item"
-      onConfirm={() => writer.apply({ key, before: item, after: null })}
-      onClose={onClose}
-    >
-      <p>Applications see the deletion at once. You can undo it afterward.</p>
-    </Confirmation>
+    <div class="item empty">
+      <p>Select a key to see its value.</p>
+      <small>
+        <kbd>/</kbd> search <kbd>↑</kbd>
+        <kbd>↓</kbd> move between keys <kbd>Esc</kbd> back to the list
+      </small>
+    </div>
   );
 }

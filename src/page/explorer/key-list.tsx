@@ -1,9 +1,10 @@
-import { bytesText, durationText } from '../../base/format.ts';
+import { bytesText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
+import { ttlText } from '../store/formatting.ts';
 import type { Listing } from '../store/reads.ts';
 import { breadcrumbsOf, folderOf, linkTo, type Route } from '../store/route.ts';
 
-const folderLink = (route: Route, prefix: Bytes) => linkTo({ ...route, view: 'keys', key: '', prefix });
+const folderLink = (route: Route, prefix: Bytes) => linkTo({ ...route, view: 'keys', key: '', match: '', prefix });
 
 export function Breadcrumbs({ route }: { route: Route }) {
   return (
@@ -19,24 +20,25 @@ export function Breadcrumbs({ route }: { route: Route }) {
 }
 
 export function KeyList({ route, listing: { folders, items } }: { route: Route; listing: Listing }) {
-  if (folders.length + items.length === 0)
-    return <p class="note">{route.prefix === '' ? 'There are no items.' : 'No key starts with this prefix.'}</p>;
+  // The list is one tab stop, and the arrow keys move within it.
+  const tabStop = items.some(({ key }) => key === route.key) ? route.key : (folders[0] ?? items[0]?.key);
+  const rowProps = (key: Bytes) => ({ title: keyText(key), tabIndex: key === tabStop ? 0 : -1 });
   const nameOf = (key: Bytes) => keyText(key.slice(folderOf(route.prefix, route.separator).length) || key);
   return (
     <ul class="rows">
       {folders.map((prefix) => (
         <li key={prefix}>
-          <a class="folder" href={folderLink(route, prefix)}>
+          <a class="folder" href={folderLink(route, prefix)} {...rowProps(prefix)}>
             <bdi>{nameOf(prefix)}</bdi> <small>folder</small>
           </a>
         </li>
       ))}
       {items.map(({ key, size, ttl }) => (
         <li key={key}>
-          <a href={linkTo({ ...route, view: 'keys', key })} aria-current={key === route.key}>
+          <a href={linkTo({ ...route, view: 'keys', key })} aria-current={key === route.key} {...rowProps(key)}>
             <bdi>{nameOf(key)}</bdi>{' '}
             <small>
-              {ttl !== null && `${durationText(ttl)} left · `}
+              {ttl !== null && `${ttlText(ttl)} left · `}
               {bytesText(size)}
             </small>
           </a>

@@ -1,28 +1,29 @@
 import { useRef } from 'preact/hooks';
-import { timeText } from '../../base/format.ts';
-import { keyText } from '../store/bytes.ts';
-import { linkTo, type Route, routeOfKey } from '../store/route.ts';
-import type { Drafts } from './use-drafts.ts';
+import { listText, timeText } from '../../base/format.ts';
+import { type Bytes, keyText } from '../store/bytes.ts';
+import { linkTo, routeOfKey } from '../store/route.ts';
+import type { PageProps } from './props.ts';
 import type { Polled } from './use-poll.ts';
-import type { Writer } from './use-writer.ts';
 
-export function ReadProblem({
-  polled,
-  retry,
-  ifDenied,
-}: {
-  polled: Polled<unknown>;
-  retry: () => void;
-  ifDenied?: string;
-}) {
-  const { state, why, last } = polled;
+export const prefixesText = (prefixes: readonly Bytes[]): string =>
+  listText(prefixes.map((each) => `“${keyText(each)}”`));
+
+interface ProblemProps {
+  readonly polled: Polled<unknown>;
+  readonly retry: () => void;
+  readonly readable?: readonly Bytes[];
+}
+
+export function ReadProblem({ polled: { state, why, last }, retry, readable = [] }: ProblemProps) {
   if (state === 'live' || state === 'loading') return null;
   return (
     <div class="problem" role="alert">
       {last && <strong>This data is from {timeText(last.atMs)}, and may be out of date.</strong>}
-      {state === 'denied' && <strong>You do not have access. {ifDenied}</strong>}
+      {state === 'denied' && (
+        <strong>You do not have access. {readable[0] && `You can read keys under ${prefixesText(readable)}.`}</strong>
+      )}
       <p>{why}</p>
-      {state !== 'stale' && (
+      {state === 'denied' && (
         <button type="button" onClick={retry}>
           Try again
         </button>
@@ -31,45 +32,44 @@ export function ReadProblem({
   );
 }
 
-/** Links to the drafts that are not on screen. */
-export function UnsavedEdits({ route, drafts }: { route: Route; drafts: Drafts }) {
-  const keys = [...drafts.byKey.keys()].filter((key) => (key === '' ? route.view !== 'new' : key !== route.key));
-  if (keys.length === 0) return null;
-  return (
-    <nav class="unsaved" aria-label="Unsaved edits">
-      Unsaved edits:
-      {keys.map((key) => (
-        <a key={key} href={linkTo(routeOfKey(route, key))}>
-          {keyText(key) || 'a new item'}
-        </a>
-      ))}
-    </nav>
-  );
-}
-
-/** The status element always exists, because screen readers announce only changes to it. */
-export function WriteNotice({ writer: { notice, isBusy, dismiss } }: { writer: Writer }) {
-  const status = useRef<HTMLParagraphElement>(null);
-  // The button disappears, which would send a keyboard user back to the top of the page.
-  const keepingFocus = (action: () => void) => () => {
-    status.current?.focus();
-    action();
+/**
+ * Has its own row of the layout, so that it covers nothing. The status element always exists, because screen readers
+ * announce only changes to it.
+ */
+export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { stopWaiting: () => void }) {
+  const { status, form } = view;
+  const element = useRef<HTMLParagraphElement>(null);
+  const button = (name: string, action: () => void) => {
+    // The button disappears, which would send a keyboard user back to the top of the page.
+    const onClick = () => {
+      element.current?.focus();
+      action();
+    };
+    return (
+      <button key={name} type="button" onClick={onClick}>
+        {name}
+      </button>
+    );
   };
+  const elsewhere = view.unsavedKeys.filter((key) => key !== form?.key);
   return (
-    <div class={notice ? `notice ${notice.tone}` : ''}>
-      <p ref={status} role="status" tabIndex={-1}>
-        {notice?.text}
+    <div class="status" data-tone={status?.tone}>
+      <p ref={element} role="status" tabIndex={-1}>
+        {status?.text}
       </p>
-      {notice?.action && (
-        <button key={notice.action.name} type="button" class="primary" onClick={keepingFocus(notice.action.run)}>
-          {notice.action.name}
-        </button>
+      {elsewhere.length > 0 && (
+        <nav class="actions" aria-label="Unsaved edits">
+          Unsaved edits:
+          {elsewhere.map((key) => (
+            <a key={key} href={linkTo(routeOfKey(route, key))}>
+              {keyText(key) || 'a new item'}
+            </a>
+          ))}
+        </nav>
       )}
-      {notice && !isBusy && (
-        <button type="button" onClick={keepingFocus(dismiss)}>
-          Dismiss
-        </button>
-      )}
+      {view.canStopWaiting && button('Stop waiting', stopWaiting)}
+      {view.canUndo && button('Undo', () => dispatch({ kind: 'undo' }))}
+      {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
     </div>
   );
 }

@@ -1,65 +1,70 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { keyText, unescapeBytes } from '../store/bytes.ts';
-import { listingPath, readListing } from '../store/reads.ts';
-import { linkTo, parseRoute, type Route, SEPARATORS } from '../store/route.ts';
-import { send } from './send.ts';
+import type { Listing } from '../store/reads.ts';
+import { linkTo, parseRoute, type Route, routeOfSearch, SEPARATORS, searchTextOf } from '../store/route.ts';
 import { replaceRoute } from './use-route.ts';
 
 /** Avoids a listing for every keystroke. */
 const TYPING_PAUSE_MS = 150;
 
-export function Toolbar({ route }: { route: Route }) {
+export function Toolbar({ route, listing, isComplete }: { route: Route; listing: Listing; isComplete: boolean }) {
   const [typed, setTyped] = useState('');
   const timer = useRef(0);
-  /** The prefix that typing has navigated to. Writing it back to the field would drop the keystrokes since. */
+  const current = searchTextOf(route);
+  const isLocks = route.view === 'locks';
+  /** The search that typing has navigated to. Writing it back to the field would drop the keystrokes since. */
   const searched = useRef<string | null>(null);
+  /** The search whose first result is to be opened. The listing on screen may be that of an earlier keystroke. */
+  const [entered, setEntered] = useState<string | null>(null);
   useLayoutEffect(() => {
-    if (route.prefix !== searched.current) setTyped(keyText(route.prefix));
+    if (current !== searched.current) setTyped(current);
+    if (current !== entered) setEntered(null);
     searched.current = null;
-  }, [route.prefix]);
+  }, [current]);
+  useLayoutEffect(() => {
+    const [[item], [prefix]] = [listing.items, listing.folders];
+    if (entered !== current || !(item || isComplete)) return;
+    setEntered(null);
+    if (item) location.hash = linkTo({ ...route, view: 'keys', key: item.key });
+    else if (prefix) location.hash = linkTo({ ...route, prefix });
+  });
 
   function search(text: string) {
-    setTyped(text);
-    clearTimeout(timer.current);
-    timer.current = window.setTimeout(() => {
-      searched.current = unescapeBytes(text);
-      replaceRoute({ ...parseRoute(location.hash), prefix: searched.current });
-    }, TYPING_PAUSE_MS);
+    const target = routeOfSearch(parseRoute(location.hash), text);
+    searched.current = searchTextOf(target);
+    replaceRoute(target);
   }
 
-  /** Enter opens the first match. The listing on screen may still be that of an earlier keystroke. */
-  async function openMatch(event: Event) {
-    event.preventDefault();
-    const prefix = unescapeBytes(typed);
-    if (route.view === 'locks' || prefix === '' || prefix.at(-1) === route.separator) return;
+  function onInput(text: string) {
+    setTyped(text);
     clearTimeout(timer.current);
-    const target: Route = { ...route, view: 'keys', prefix, key: '' };
-    replaceRoute(target);
-    const fragment = location.hash;
-    // The listing on screen reports any failure.
-    const found = await readListing(send, listingPath(target), new AbortController().signal).catch(() => null);
-    if (found === null || location.hash !== fragment) return;
-    const [item] = found.items;
-    location.hash = linkTo(item ? { ...target, key: item.key } : { ...target, prefix: found.folders[0] ?? prefix });
+    timer.current = window.setTimeout(() => search(text), TYPING_PAUSE_MS);
+  }
+
+  function onSubmit(event: Event) {
+    event.preventDefault();
+    clearTimeout(timer.current);
+    search(typed);
+    if (typed !== '' && typed.at(-1) !== route.separator) setEntered(searched.current);
   }
 
   return (
-    <form class="fields" onSubmit={openMatch}>
-      <label class="wide">
-        Prefix
-        <input
-          type="search"
-          value={typed}
-          placeholder="Start of a key"
-          autocapitalize="off"
-          autocomplete="off"
-          spellcheck={false}
-          onInput={({ currentTarget }) => search(currentTarget.value)}
-        />
-      </label>
-      {route.view !== 'locks' && (
-        <fieldset>
-          <legend>Separator</legend>
+    <form class="toolbar" onSubmit={onSubmit}>
+      <input
+        type="search"
+        aria-label={isLocks ? 'Prefix' : 'Prefix or pattern'}
+        placeholder={isLocks ? 'Prefix' : 'Prefix or *pattern*'}
+        value={typed}
+        autocapitalize="off"
+        autocomplete="off"
+        spellcheck={false}
+        onInput={({ currentTarget }) => onInput(currentTarget.value)}
+      />
+      {!isLocks && (
+        <fieldset
+          aria-label="Separator"
+          title="The separator that groups keys into folders"
+          disabled={route.match !== ''}
+        >
           {SEPARATORS.map((separator) => (
             <button
               key={separator}
@@ -67,7 +72,7 @@ export function Toolbar({ route }: { route: Route }) {
               aria-pressed={separator === route.separator}
               onClick={() => replaceRoute({ ...route, separator })}
             >
-              {separator || 'None'}
+              {separator || 'Flat'}
             </button>
           ))}
         </fieldset>

@@ -4,16 +4,16 @@ import { describeFailure, HttpError, sleep } from '../store/http.ts';
 /** Keeps what is on screen current. An event stream would send every value under a prefix, and miss TTL changes. */
 
 export interface Polled<T> {
-  readonly state: 'loading' | 'live' | 'stale' | 'denied' | 'invalid';
+  readonly state: 'loading' | 'live' | 'stale' | 'denied' | 'wrongCluster';
   readonly why?: string;
-  readonly last?: { readonly data: T; readonly atMs: number; readonly revision: number };
+  readonly last?: { readonly data: T; readonly atMs: number; readonly isPartial?: true };
 }
 
-type Read<T> = (signal: AbortSignal, previous?: T) => Promise<T>;
+type Read<T> = (signal: AbortSignal, previous: T | undefined, onProgress: (partial: T) => void) => Promise<T>;
 
 const INTERVAL_MS_MIN = 1000;
 const INTERVAL_MS_MAX = 30_000;
-/** Listing locks scans all keys, so a slow read is repeated less often. */
+/** Searching and listing locks scan all keys, so a slow read is repeated less often. */
 const IDLE_TIME_RATIO = 10;
 /** A node without a majority holds a read until it times out. The data must not look current for that long. */
 const OVERDUE_MS = 3000;
@@ -27,37 +27,46 @@ export function usePoll<T>(target: string, revision: number, read: Read<T>): Pol
   const [stored, setStored] = useState<Polled<T> & { target: string }>({ target, state: 'loading' });
   useEffect(() => {
     const polling = new AbortController();
-    void poll(read, revision, polling.signal, (update) => {
+    void poll(read, polling.signal, (update) => {
       if (polling.signal.aborted) return;
-      setStored((old) => ({ ...(update.state === 'stale' && old.target === target && old), ...update, target }));
+      setStored((old) => {
+        if (old.target !== target || update.state === 'denied') return { ...update, target };
+        // A complete result stays on screen until the next one is complete too.
+        return update.last?.isPartial && old.last && !old.last.isPartial ? old : { ...old, ...update };
+      });
     });
     return () => polling.abort();
   }, [target, revision]);
   return stored.target === target ? stored : { state: 'loading' };
 }
 
-async function poll<T>(read: Read<T>, revision: number, signal: AbortSignal, report: (update: Polled<T>) => void) {
+async function poll<T>(read: Read<T>, signal: AbortSignal, report: (update: Polled<T>) => void) {
   let data: T | undefined;
   let lastReadMs = 0;
   let why = OVERDUE;
   while (!signal.aborted) {
     const startMs = performance.now();
-    const overdue = setTimeout(() => report({ state: 'stale', why }), OVERDUE_MS + lastReadMs);
+    const startTimer = () => setTimeout(() => report({ state: 'stale', why }), OVERDUE_MS + lastReadMs);
+    let overdue = startTimer();
     let idleMs = 0;
     try {
-      data = await read(signal, data);
+      data = await read(signal, data, (partial) => {
+        clearTimeout(overdue);
+        overdue = startTimer();
+        report({ state: 'loading', last: { data: partial, atMs: Date.now(), isPartial: true } });
+      });
       const readMs = performance.now() - startMs;
       // One slow read is more likely an election than a large scan.
       idleMs = Math.min(readMs, lastReadMs) * IDLE_TIME_RATIO;
       lastReadMs = readMs;
       why = OVERDUE;
-      report({ state: 'live', last: { data, atMs: Date.now(), revision } });
+      report({ state: 'live', last: { data, atMs: Date.now() } });
     } catch (error) {
       why = describeFailure(error);
       const state = stateAfter(error);
       report({ state, why });
       // Repeating a denied request would fill the node's log, or prompt for the password every second.
-      if (state !== 'stale') return;
+      if (state === 'denied') return;
     } finally {
       clearTimeout(overdue);
     }
@@ -67,7 +76,8 @@ async function poll<T>(read: Read<T>, revision: number, signal: AbortSignal, rep
   }
 }
 
-function stateAfter(error: unknown): 'stale' | 'denied' | 'invalid' {
-  if (!(error instanceof HttpError) || error.status >= 500) return 'stale';
-  return error.status === 401 || error.status === 403 ? 'denied' : 'invalid';
+function stateAfter(error: unknown): Polled<unknown>['state'] {
+  if (!(error instanceof HttpError)) return 'stale';
+  if (error.reason === 'WRONG_CLUSTER') return 'wrongCluster';
+  return error.status === 401 || error.status === 403 ? 'denied' : 'stale';
 }

@@ -1,105 +1,111 @@
-import { useMemo, useState } from 'preact/hooks';
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { bytesText } from '../../base/format.ts';
-import type { Bytes } from '../store/bytes.ts';
-import { type Draft, fromEditable, toEditable } from '../store/draft.ts';
-import { formatJson, hexDump, isBinary, isJsonContainer } from '../store/formatting.ts';
+import type { Draft } from '../editing/state.ts';
+import type { FormView } from '../editing/view.ts';
+import { TextEditor } from '../editor/text-editor.ts';
+import { type Editable, fromEditable } from '../store/editable.ts';
+import { hexDump, isBinary, isJsonContainer } from '../store/formatting.ts';
+import type { Dispatch } from './use-editing.ts';
+import { useSettled } from './use-settled.ts';
 
 export interface FieldProps {
-  readonly draft: Draft;
-  readonly edit: (fields: Partial<Draft>) => void;
+  readonly form: FormView;
+  readonly edit: (draft: Draft) => void;
   readonly isReadOnly: boolean;
 }
 
-/** Laying out a much longer text freezes the tab, so that happens only on request. */
-const PREVIEW_LENGTH = 32 * 1024;
+/** Enough to recognize a format by its header. */
 const HEX_DUMP_BYTES = 4096;
-const ROWS_MIN = 3;
-const ROWS_MAX = 16;
 
 const NOTATION_HINTS = {
   lf: '',
   crlf: 'Lines end in CRLF, and are saved that way.',
   escaped: 'This value has unprintable bytes: \\xNN stands for a byte, and \\\\ for a backslash.',
+  formatted: 'Shown formatted, and stored compact.',
 };
 
-export function ValueField({ draft: { text, notation, base }, edit, isReadOnly }: FieldProps) {
-  const wasJson = useMemo(() => isJsonContainer(base?.value ?? ''), [base]);
-  const breaksJson = useMemo(
-    () => wasJson && !isJsonContainer(fromEditable({ text, notation })),
-    [wasJson, text, notation],
-  );
-  return (
-    <div>
-      <TextBox label="Value" text={text} onInput={isReadOnly ? null : (typed) => edit({ text: typed })} />
-      <small>
-        {NOTATION_HINTS[notation]} {text.endsWith(' ') && 'The value ends in a space.'}
-      </small>{' '}
-      {breaksJson && <small class="danger">This is no longer a valid JSON object or array.</small>}
-    </div>
-  );
-}
-
-export function StoredValue({ value }: { value: Bytes }) {
-  const { text } = useMemo(() => toEditable(value), [value]);
-  return <TextBox label="Stored version" text={text} onInput={null} />;
-}
-
-function TextBox({ label, text, onInput }: { label: string; text: string; onInput: ((text: string) => void) | null }) {
-  const [showsAll, setShowsAll] = useState(false);
-  const isCut = !showsAll && text.length > PREVIEW_LENGTH;
-  const type = (typed: string) => {
-    setShowsAll(true);
-    onInput?.(typed);
-  };
-  const rows = Math.max(ROWS_MIN, text.split('\n', ROWS_MAX).length);
+export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
+  const { form, dispatch } = props;
+  const { value, formatsJson } = form;
+  const settled = useSettled(value);
+  const { host, error } = useEditor(props, settled);
+  const setFocus = (isFocused: boolean) => dispatch({ kind: 'focus', isFocused });
+  // Not every browser reports that a removed element has lost the focus.
+  useLayoutEffect(() => () => setFocus(false), []);
+  const hints = [
+    NOTATION_HINTS[value.notation],
+    value.hasBom && 'Its byte order mark is kept.',
+    value.text.endsWith(' ') && 'The value ends in a space.',
+    !!form.base?.flags && `Flags ${form.base.flags} say that a client library has encoded this value.`,
+  ];
+  const warning = error || (form.isPaused && 'A newer value is stored. It appears when you leave this field.');
   return (
     <>
-      <label>
-        {label}
-        <textarea
-          value={isCut ? text.slice(0, PREVIEW_LENGTH) : text}
-          rows={rows}
-          readOnly={isCut || onInput === null}
-          autocapitalize="off"
-          autocomplete="off"
-          spellcheck={false}
-          onInput={({ currentTarget }) => type(currentTarget.value)}
-        />
-      </label>
-      {isCut && (
-        <p class="note">
-          This is a read-only preview of a large value.{' '}
-          <button type="button" onClick={() => setShowsAll(true)}>
-            Show all
-          </button>
-        </p>
-      )}
+      <div class="value">
+        <div ref={host} class="code" onFocusIn={() => setFocus(true)} onFocusOut={() => setFocus(false)} />
+        <footer>
+          <small class={warning ? 'danger' : ''} aria-live="polite">
+            {warning || hints.filter(Boolean).join(' ')}
+          </small>
+          {(value.notation === 'formatted' || !formatsJson) && (
+            <button
+              type="button"
+              aria-pressed={formatsJson}
+              disabled={formatsJson && error !== ''}
+              onClick={() => dispatch({ kind: 'format', formatsJson: !formatsJson })}
+            >
+              Formatted
+            </button>
+          )}
+        </footer>
+      </div>
+      {settled.notation === 'escaped' && <HexDump value={settled} />}
     </>
   );
 }
 
-export function FormattedValue({ draft }: { draft: Draft }) {
-  const formatted = useMemo(() => format(draft), [draft]);
-  return (
-    formatted && (
-      <figure>
-        <figcaption>{formatted.caption}</figcaption>
-        <pre>{formatted.text}</pre>
-      </figure>
-    )
-  );
+/** Keeps an editor in step with the form. Only the `settled` text is checked for errors. */
+function useEditor({ form: { value, baseText }, edit, isReadOnly }: FieldProps, settled: Editable) {
+  const host = useRef<HTMLDivElement>(null);
+  const editor = useRef<TextEditor | null>(null);
+  const onInput = useRef((_: string) => {});
+  onInput.current = (text) => edit({ value: { ...value, text } });
+  const wasJson = useMemo(() => isJson(baseText), [baseText]);
+  const isValid = useMemo(() => isJson(settled), [settled]);
+  const expectsJson = wasJson || isValid || /^\s*\{\s*"/.test(settled.text);
+  const [error, setError] = useState('');
+  useLayoutEffect(() => {
+    editor.current = host.current && new TextEditor(host.current, (text) => onInput.current(text));
+    return () => editor.current?.destroy();
+  }, []);
+  useLayoutEffect(() => editor.current?.show(value.text), [value]);
+  useLayoutEffect(() => editor.current?.configure(expectsJson, isReadOnly), [expectsJson, isReadOnly]);
+  useLayoutEffect(() => {
+    if (isValid || !expectsJson) return setError('');
+    const place = editor.current?.markError();
+    const where = place ? `: see line ${place.line}, column ${place.column}` : '';
+    setError(
+      `This is ${wasJson ? 'no longer' : 'not'} a valid JSON object or array${where}. Saving stores it as shown.`,
+    );
+    return () => editor.current?.clearError();
+  }, [settled]);
+  return { host, error };
 }
 
-function format(draft: Draft): { caption: string; text: string } | null {
-  const value = fromEditable(draft);
-  if (isBinary(value)) {
-    const caption = value.length > HEX_DUMP_BYTES ? `Hex dump of the first ${bytesText(HEX_DUMP_BYTES)}` : 'Hex dump';
-    return { caption, text: hexDump(value.slice(0, HEX_DUMP_BYTES)) };
-  }
-  const json = formatJson(value);
-  if (json === null) return null;
-  const { text } = toEditable(json);
-  if (text === draft.text.trim()) return null;
-  const caption = text.length > PREVIEW_LENGTH ? 'Formatted JSON (truncated)' : 'Formatted JSON';
-  return { caption, text: text.slice(0, PREVIEW_LENGTH) };
+/** Converting a large binary value is slow, so the first character is checked before. */
+const isJson = (value: Editable) =>
+  /^\s*[[{]/.test(value.text) && isJsonContainer(value.notation === 'escaped' ? fromEditable(value) : value.text);
+
+function HexDump({ value }: { value: Editable }) {
+  // No byte takes more characters than its escape.
+  const text = value.text.slice(0, (HEX_DUMP_BYTES + 1) * '\\xNN'.length);
+  const bytes = useMemo(() => fromEditable({ ...value, text }), [text]);
+  const dump = useMemo(() => isBinary(bytes) && hexDump(bytes.slice(0, HEX_DUMP_BYTES)), [bytes]);
+  if (!dump) return null;
+  return (
+    <figure>
+      <figcaption>Hex dump{bytes.length > HEX_DUMP_BYTES && ` of the first ${bytesText(HEX_DUMP_BYTES)}`}</figcaption>
+      <pre>{dump}</pre>
+    </figure>
+  );
 }

@@ -5,8 +5,7 @@ import { describeFailure, HttpError, RESPONSE_MS_MAX, requestJson, type Send, sl
 export type Outcome =
   | { readonly kind: 'applied'; readonly cas: string }
   | { readonly kind: 'conflict' }
-  | { readonly kind: 'refused'; readonly why: string }
-  | { readonly kind: 'unknown' };
+  | { readonly kind: 'refused' | 'unknown'; readonly why: string };
 
 /** Nodes remember a request ID for ten minutes, and the last copy must be over well before then. */
 const RESEND_MS_MAX = 600_000 - 2 * RESPONSE_MS_MAX;
@@ -35,7 +34,7 @@ export async function commit(
     }
     await sleep(RESEND_DELAY_MS, signal);
   }
-  return { kind: 'unknown' };
+  return { kind: 'unknown', why: '' };
 }
 
 /** Returns null if the request should be resent. */
@@ -44,5 +43,5 @@ function outcomeOf({ status, reason, message }: HttpError, copy: number): Outcom
   if (status === 409) return { kind: 'conflict' };
   if (status >= 500 && reason !== 'UPGRADE_NEEDED') return null;
   // Any other error describes only this copy. An earlier one may have been applied.
-  return copy === 1 ? { kind: 'refused', why: message } : { kind: 'unknown' };
+  return { kind: copy === 1 ? 'refused' : 'unknown', why: message };
 }

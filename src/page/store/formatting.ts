@@ -1,8 +1,10 @@
+import { durationText } from '../../base/format.ts';
 import { type Bytes, decodeUtf8, hexOf } from './bytes.ts';
 
-/** Formats values for reading. The results are never saved. */
+/** Formats values and TTLs for reading. */
 
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
+const JSON_STRING_OR_SPACE = /("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g;
 /** Without a limit, the indentation of deeply nested arrays would take quadratic space. */
 const INDENT_LEVELS_MAX = 20;
 const HEX_ROW = /.{1,16}/gs;
@@ -24,12 +26,24 @@ export function formatJson(text: string): string | null {
   return spaced.join('');
 }
 
+/** The inverse of `formatJson`: removes the white space between tokens, and changes nothing else. */
+export function compactJson(text: string): string | null {
+  return isJsonContainer(text) ? text.replace(JSON_STRING_OR_SPACE, '$1') : null;
+}
+
 export function isJsonContainer(text: string): boolean {
   try {
     return JSON.parse(text) instanceof Object;
   } catch {
     return false;
   }
+}
+
+/** Adds the hours to a number of days, or a week's TTL would read "6 days" a second after it was set. */
+export function ttlText(seconds: number): string {
+  const text = durationText(seconds);
+  const hours = Math.floor(seconds / 3600) % 24;
+  return text.endsWith('days') && hours > 0 ? `${text} ${hours} h` : text;
 }
 
 export const isBinary = (value: Bytes): boolean => value.includes('\0') || decodeUtf8(value) === null;

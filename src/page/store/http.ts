@@ -3,19 +3,38 @@ import { toSentence } from '../../base/format.ts';
 /** Sends a request to the node that served the page. `path` starts with a slash. */
 export type Send = (path: string, init: RequestInit) => Promise<Response>;
 
+interface ErrorBody {
+  readonly error?: string;
+  readonly remedy?: string;
+  readonly reason?: string;
+}
+
 export class HttpError extends Error {
   readonly status: number;
   readonly reason: string;
 
-  constructor(status: number, body: { error?: string; remedy?: string; reason?: string }) {
-    const { error = `the response has the status ${status}`, remedy = '', reason = '' } = body;
-    // The page retries a temporary error by itself. Its verdict is about one request, but would be read as the save's.
-    const cause = error.replace(/^(nothing was changed|this copy changed nothing|the outcome is unknown): /, '');
-    const isRetried = (status === 503 || status === 504) && reason !== 'UPGRADE_NEEDED';
-    super(isRetried ? toSentence(cause) : `${toSentence(error)} ${remedy}`.trim());
+  constructor(status: number, body: ErrorBody) {
+    super(explain(status, body));
     this.status = status;
-    this.reason = reason;
+    this.reason = body.reason ?? '';
   }
+}
+
+/** How a node of 1.2.0 responds to `cluster=` and `/whoami`. */
+const mayBeFromOlderNode = (status: number) => status === 400 || status === 404;
+/** Enough for a load balancer to go around a cluster of seven, in which only one node has been upgraded. */
+const NODES_TRIED_MAX = 7;
+
+/** Where the node's text gives a verdict on one request, which would be read as that of a save, the page has its own. */
+function explain(status: number, { error = `the response has the status ${status}`, remedy = '', reason }: ErrorBody) {
+  if (reason === 'WRONG_CLUSTER')
+    return 'This address now leads to another cluster, which the page leaves alone. Restore the connection, or reload the page to switch.';
+  if (mayBeFromOlderNode(status))
+    return `${toSentence(error)} If the cluster is being upgraded, open this page on a node that has the new version.`;
+  if ((status !== 503 && status !== 504) || reason === 'UPGRADE_NEEDED') return `${toSentence(error)} ${remedy}`.trim();
+  return reason
+    ? `The node is overloaded (${reason}).`
+    : 'The node is unavailable, or cannot reach a majority of the cluster.';
 }
 
 /** Longer than a node waits for a majority by default, so that the node's own error arrives first. */
@@ -29,10 +48,13 @@ export async function requestJson<T>(send: Send, path: string, signal: AbortSign
   const timer = setTimeout(abort, RESPONSE_MS_MAX);
   signal.addEventListener('abort', abort);
   try {
-    const response = await send(path, { signal: request.signal, ...(body && { method: 'POST', body }) });
-    if (response.ok) return (await response.json()) as T;
-    // A proxy's error may not be JSON.
-    throw new HttpError(response.status, Object(await response.json().catch(() => null)));
+    for (let tried = 1; ; tried++) {
+      const response = await send(path, { signal: request.signal, ...(body && { method: 'POST', body }) });
+      if (response.ok) return (await response.json()) as T;
+      // A proxy's error may not be JSON.
+      const error = new HttpError(response.status, Object(await response.json().catch(() => null)));
+      if (!mayBeFromOlderNode(error.status) || tried === NODES_TRIED_MAX) throw error;
+    }
   } finally {
     clearTimeout(timer);
     signal.removeEventListener('abort', abort);

@@ -1,5 +1,6 @@
 import { type Bytes, encodeUtf8, percentEncode } from './bytes.ts';
 import { requestJson, type Send } from './http.ts';
+import { covers } from './identity.ts';
 import type { Route } from './route.ts';
 
 /** Reads items, folders and locks through the HTTP API. */
@@ -16,6 +17,8 @@ export interface Item extends Metadata {
   readonly key: Bytes;
   readonly value: Bytes;
   readonly readAtMs: number;
+  /** How long before `readAtMs` the node may have measured the TTL. */
+  readonly latencyMs: number;
 }
 
 export interface Lock {
@@ -27,12 +30,16 @@ export interface Lock {
 }
 
 export interface Listing {
-  readonly folders: Bytes[];
-  readonly items: Omit<Item, 'value'>[];
-  readonly locks: Lock[];
-  /** The path of the next page. */
-  next: string | null;
+  readonly folders: readonly Bytes[];
+  readonly items: readonly (Metadata & { readonly key: Bytes })[];
+  readonly locks: readonly Lock[];
+  /** The paths that have yet to be read, in order. */
+  readonly next: readonly string[];
 }
+
+export const EMPTY_LISTING: Listing = { folders: [], items: [], locks: [], next: [] };
+
+export const rowCount = ({ folders, items, locks }: Listing): number => folders.length + items.length + locks.length;
 
 type Encoded<Name extends string> = Partial<Record<Name | `${Name}Base64`, string>>;
 type ListedItem = Metadata & Encoded<'key' | 'value'>;
@@ -49,35 +56,63 @@ const PAGE_ROWS = 100;
 
 const bytesOf = (text = '', base64?: string): Bytes => (base64 === undefined ? encodeUtf8(text) : atob(base64));
 
-function itemOf({ key, keyBase64, value, valueBase64, ...metadata }: ListedItem): Item {
-  return { ...metadata, key: bytesOf(key, keyBase64), value: bytesOf(value, valueBase64), readAtMs: Date.now() };
+function itemOf({ key, keyBase64, value, valueBase64, ...metadata }: ListedItem) {
+  return { ...metadata, key: bytesOf(key, keyBase64), value: bytesOf(value, valueBase64) };
 }
 
-export function listingPath({ view, prefix, separator }: Route): string {
-  const query = `prefix=${percentEncode(prefix)}&limit=${PAGE_ROWS}`;
-  return view === 'locks' ? `/locks?${query}` : `/items?${query}&values=false${separator && `&separator=${separator}`}`;
+/** A node refuses a listing that reaches beyond the user's prefixes, so that becomes one listing for each of them. */
+export function startListing({ view, prefix, match, separator }: Route, readable: readonly Bytes[]): Listing {
+  const start = match === '' ? prefix : match.replace(/\*.*/s, '');
+  const granted = covers(readable, start) ? [] : readable.filter((each) => each.startsWith(start));
+  if (granted.length > 0 && view !== 'locks' && match === '' && separator !== '')
+    return { ...EMPTY_LISTING, folders: granted };
+  const filter = match === '' ? separator && `&separator=${separator}` : `&match=${percentEncode(match)}`;
+  const next = (granted.length > 0 ? granted : [start]).map((scope) => {
+    const query = `prefix=${percentEncode(scope)}&limit=${PAGE_ROWS}`;
+    return view === 'locks' ? `/locks?${query}` : `/items?${query}&values=false${filter}`;
+  });
+  return { ...EMPTY_LISTING, next };
 }
 
 /** A node may end a page early, even with no rows, so this continues until it has a full page or the last one. */
-export async function readListing(send: Send, path: string, signal: AbortSignal): Promise<Listing> {
-  const listing: Listing = { folders: [], items: [], locks: [], next: path };
-  const { folders, items, locks } = listing;
-  while (listing.next !== null && folders.length + items.length + locks.length < PAGE_ROWS) {
-    const body: ListingBody = await requestJson(send, listing.next, signal);
-    folders.push(...(body.prefixes ?? []).map(encodeUtf8), ...(body.prefixesBase64 ?? []).map((text) => atob(text)));
-    items.push(...(body.items ?? []).map(itemOf));
-    for (const { key, keyBase64, label, labelBase64, ...lock } of body.locks ?? [])
-      locks.push({ ...lock, key: bytesOf(key, keyBase64), label: bytesOf(label, labelBase64) });
-    listing.next = body.next;
+export async function readListing(
+  send: Send,
+  start: Listing,
+  signal: AbortSignal,
+  onProgress: (partial: Listing) => void,
+): Promise<Listing> {
+  for (let listing = start; ; ) {
+    const [path] = listing.next;
+    if (path === undefined || rowCount(listing) >= PAGE_ROWS) return listing;
+    if (listing !== start) onProgress(listing);
+    listing = withPage(listing, await requestJson<ListingBody>(send, path, signal));
   }
-  return listing;
+}
+
+function withPage(
+  listing: Listing,
+  { prefixes = [], prefixesBase64 = [], items = [], locks = [], next }: ListingBody,
+): Listing {
+  const decodedLocks = locks.map(({ key, keyBase64, label, labelBase64, ...lock }) => ({
+    ...lock,
+    key: bytesOf(key, keyBase64),
+    label: bytesOf(label, labelBase64),
+  }));
+  return {
+    folders: [...listing.folders, ...prefixes.map(encodeUtf8), ...prefixesBase64.map((text) => atob(text))],
+    items: [...listing.items, ...items.map(itemOf)],
+    locks: [...listing.locks, ...decodedLocks],
+    next: [...(next === null ? [] : [next]), ...listing.next.slice(1)],
+  };
 }
 
 /** Returns null if the item does not exist. Downloads the value only if it has been written since `known`. */
 export async function readItem(send: Send, key: Bytes, signal: AbortSignal, known?: Item | null): Promise<Item | null> {
   const path = `/items?key=${percentEncode(key)}${known ? '&values=false' : ''}`;
+  const sentAtMs = Date.now();
   const listed = (await requestJson<ListingBody>(send, path, signal)).items?.[0];
   if (listed === undefined) return null;
-  if (!known) return itemOf(listed);
-  return listed.cas === known.cas ? { ...itemOf(listed), value: known.value } : readItem(send, key, signal);
+  const item = { ...itemOf(listed), readAtMs: Date.now(), latencyMs: Date.now() - sentAtMs };
+  if (!known) return item;
+  return listed.cas === known.cas ? { ...item, value: known.value } : readItem(send, key, signal);
 }

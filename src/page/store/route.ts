@@ -1,9 +1,11 @@
-import { type Bytes, encodeUtf8, percentDecode, percentEncode } from './bytes.ts';
+import { type Bytes, encodeUtf8, keyText, percentDecode, percentEncode, unescapeBytes } from './bytes.ts';
 
 /** What the page shows, as stored in the URL fragment. It holds no value or action, so a link cannot cause a write. */
 export interface Route {
   readonly view: 'keys' | 'new' | 'locks';
   readonly prefix: Bytes;
+  /** A pattern for whole keys, which takes the place of the prefix; empty if there is none. */
+  readonly match: Bytes;
   readonly separator: (typeof SEPARATORS)[number];
   /** The open item; empty if there is none. */
   readonly key: Bytes;
@@ -17,14 +19,16 @@ export function parseRoute(fragment: string): Route {
   const view = (['new', 'locks'] as const).find((name) => name === fields.get('view')) ?? 'keys';
   const separator = SEPARATORS.find((known) => known === fields.get('separator')) ?? ':';
   const key = view === 'keys' ? (fields.get('key') ?? '') : '';
-  return { view, separator, key, prefix: fields.get('prefix') ?? folderOf(key, separator) };
+  const match = view === 'locks' ? '' : (fields.get('match') ?? '');
+  return { view, separator, key, match, prefix: fields.get('prefix') ?? folderOf(key, separator) };
 }
 
-export function linkTo({ view, prefix, separator, key }: Route): string {
+export function linkTo({ view, prefix, match, separator, key }: Route): string {
   const fields = [
     view !== 'keys' && `view=${view}`,
     key !== '' && `key=${percentEncode(key)}`,
     prefix !== folderOf(key, separator) && `prefix=${percentEncode(prefix)}`,
+    match !== '' && `match=${percentEncode(match)}`,
     separator !== ':' && `separator=${separator}`,
   ];
   return `#${fields.filter(Boolean).join('&')}`;
@@ -33,8 +37,18 @@ export function linkTo({ view, prefix, separator, key }: Route): string {
 /** Returns the route that shows an item in its folder. The empty key stands for the form for a new item. */
 export function routeOfKey(route: Route, key: Bytes): Route {
   if (key === '') return { ...route, view: 'new', key };
-  return { ...route, view: 'keys', key, prefix: folderOf(key, route.separator) };
+  return { ...route, view: 'keys', key, match: '', prefix: folderOf(key, route.separator) };
 }
+
+/** Text with a `*` is a pattern, so a prefix that contains one has it escaped. Locks are listed only by prefix. */
+export function routeOfSearch(route: Route, text: string): Route {
+  if (route.view === 'locks') return { ...route, prefix: unescapeBytes(text.replace(/\*$/, '')) };
+  const bytes = unescapeBytes(text);
+  return text.includes('*') ? { ...route, prefix: '', match: bytes } : { ...route, prefix: bytes, match: '' };
+}
+
+export const searchTextOf = ({ prefix, match }: Route): string =>
+  keyText(match) || keyText(prefix).replaceAll('*', '\\x2a');
 
 export function folderOf(key: Bytes, separator: string): Bytes {
   return separator === '' ? '' : key.slice(0, key.lastIndexOf(separator) + 1);

@@ -1,0 +1,225 @@
+import { lockValueOf } from '../../base/lock-id.ts';
+import type { Bytes } from '../store/bytes.ts';
+import type { Outcome } from '../store/commit.ts';
+import type { Item } from '../store/reads.ts';
+import { operationsOf, resultOf } from './changes.ts';
+import {
+  afterSave,
+  EMPTY_FORM,
+  followStored,
+  isEdited,
+  parseForm,
+  withBase,
+  withFormatting,
+  withoutRevertedFields,
+} from './form.ts';
+import { isSuperseded, plan } from './plan.ts';
+import {
+  type Change,
+  type Event,
+  type Form,
+  type FormEvent,
+  type Intent,
+  NEW_ITEM,
+  type Notice,
+  type Question,
+  type State,
+  type Step,
+} from './state.ts';
+import { isLock } from './versions.ts';
+
+/**
+ * The editing state machine. It does no I/O and reads no clock: the page passes in events, sends the requests that come
+ * out, and shows `view(state)`. One write runs at a time, and all take the same path:
+ *
+ *   intent ─▶ read the item ─▶ plan ─▶ commit, if the item is still that version ─▶ notice, undo
+ *                  ▲            └─▶ question or obstacle         │
+ *                  └──────────── another client was faster ◀─────┘
+ *
+ * It makes four promises, which test/page/editing/promises.test.ts checks against the real store:
+ *
+ * 1. What the page says is true, and typed text stays until it is saved or discarded.
+ * 2. A field that the user did not touch keeps its stored value.
+ * 3. Another client's write is overwritten only after a warning, and then however busy the item is.
+ * 4. Undo restores what the write replaced, or the page names the command that does.
+ *
+ * The store can make a write conditional only on the CAS value. So a `touch` between the read and the commit goes
+ * unnoticed, and so does any write between the read and a blind commit.
+ */
+
+/** Even a forced write tries a condition first, because only then is it known which version Undo must restore. */
+const CONDITIONAL_ATTEMPTS_MAX = 4;
+
+export function step(state: State, event: Event, nowMs: number): Step {
+  const { openKey, write, question, undo } = state;
+  switch (event.kind) {
+    case 'open':
+      return { state: open(state, event.key) };
+    case 'focus':
+    case 'format':
+    case 'edit':
+    case 'discard':
+    case 'save':
+    case 'overwrite':
+    case 'delete':
+      return openKey === null ? { state } : stepForm(state, openKey, event);
+    case 'break':
+      return ask(state, event);
+    case 'confirm':
+      return question ? begin(state, intentOf(question, event.flags)) : { state };
+    case 'cancel':
+      return { state: { ...state, question: null } };
+    case 'undo':
+      return undo ? begin(state, undo) : { state };
+    case 'dismiss':
+      return { state: { ...state, notice: null } };
+    case 'polled':
+      return { state: event.revision === state.revision ? observe(state, event.key, event.item, nowMs) : state };
+    case 'read':
+      return onRead(state, event.item, nowMs);
+    case 'resending':
+      return { state: write?.phase === 'committing' ? { ...state, write: { ...write, delay: event.why } } : state };
+    case 'outcome':
+      return onOutcome(state, event.outcome, nowMs);
+  }
+}
+
+// Forms
+
+export const formOf = (state: State, key: Bytes): Form => state.forms.get(key) ?? EMPTY_FORM;
+
+const formKeyOf = (intent: Intent) => (intent.kind === 'save' ? intent.formKey : intent.key);
+
+export const isWriting = ({ write }: State, key: Bytes): boolean => write !== null && formKeyOf(write.intent) === key;
+
+function update(state: State, key: Bytes, changes: Partial<Form>): State {
+  const changed = { ...formOf(state, key), ...changes };
+  // During a save, typing the old text again is an edit, because the base is about to change.
+  const form = followStored(isWriting(state, key) ? changed : withoutRevertedFields(changed));
+  return { ...state, forms: new Map(state.forms).set(key, form) };
+}
+
+/** A notice ends when the user moves on, except that an unknown outcome has to be dismissed. */
+const moveOn = (state: State): State => (state.notice?.kind === 'unknown' ? state : { ...state, notice: null });
+
+function open(state: State, openKey: Bytes | null): State {
+  const { forms } = state.openKey === null ? state : update(state, state.openKey, { isFocused: false });
+  const needed = [...forms].filter(([key, form]) => key === openKey || isEdited(form) || isWriting(state, key));
+  return { ...(state.notice?.key === openKey ? state : moveOn(state)), openKey, forms: new Map(needed) };
+}
+
+function observe(state: State, key: Bytes, stored: Item | null, nowMs: number): State {
+  const { undo } = state;
+  const next = update(state, key, { stored });
+  return undo?.key === key ? { ...next, undo: { ...undo, isSuperseded: isSuperseded(undo, stored, nowMs) } } : next;
+}
+
+function stepForm(state: State, key: Bytes, event: FormEvent): Step {
+  const form = formOf(state, key);
+  switch (event.kind) {
+    case 'focus':
+      return { state: update(state, key, { isFocused: event.isFocused }) };
+    case 'format':
+      return { state: update(state, key, withFormatting(form, event.formatsJson)) };
+    case 'edit':
+      return { state: update(moveOn(state), key, { draft: { ...form.draft, ...event.draft } }) };
+    case 'discard':
+      return { state: state.write ? state : update(moveOn(state), key, { draft: {} }) };
+    case 'save':
+    case 'overwrite': {
+      const save = parseForm(key, form, event.kind === 'overwrite');
+      if (typeof save !== 'string') return begin(state, save);
+      return { state: { ...state, notice: { kind: 'stopped', key, obstacle: save } } };
+    }
+    case 'delete': {
+      const { stored, base } = form;
+      if (!stored) return { state };
+      if (isLock(stored))
+        return ask(state, { kind: 'break', key, label: lockValueOf(stored.value), token: stored.cas });
+      return ask(state, { kind: 'delete', key, base: base ?? stored, isForced: false });
+    }
+  }
+}
+
+// Writes
+
+const ask = (state: State, question: Question): Step => ({ state: state.write ? state : { ...state, question } });
+
+function intentOf(question: Question, flags: number | undefined): Intent {
+  if (question.kind !== 'encoded') return question;
+  return { ...question.save, fields: { ...question.save.fields, flags: flags ?? question.flags } };
+}
+
+function begin(state: State, intent: Intent): Step {
+  return state.write ? { state } : read({ ...state, question: null, notice: null }, intent, 1);
+}
+
+function read(state: State, intent: Intent, attempt: number): Step {
+  return {
+    state: { ...state, write: { phase: 'reading', intent, attempt } },
+    request: { kind: 'read', key: intent.key, known: formOf(state, intent.key).stored },
+  };
+}
+
+function onRead(previous: State, item: Item | null | undefined, nowMs: number): Step {
+  if (previous.write?.phase !== 'reading') return { state: previous };
+  const { intent, attempt } = previous.write;
+  const { key } = intent;
+  const state = item === undefined ? previous : observe(previous, key, item, nowMs);
+  const before = formOf(state, key).stored ?? null;
+  const isBusy = attempt > CONDITIONAL_ATTEMPTS_MAX;
+  const next = plan(intent, before, isBusy, nowMs);
+  // If the read has failed, the last known version still serves for a conditional commit, which outlasts an outage.
+  if (item === undefined && (attempt > 1 || next.kind !== 'change'))
+    return finish(state, intent, { kind: 'stopped', key, obstacle: 'unreadable' });
+  switch (next.kind) {
+    case 'stop':
+      return finish(state, intent, { kind: 'stopped', key, obstacle: next.obstacle });
+    case 'ask':
+      return finish({ ...state, question: next.question }, intent, null);
+    case 'change': {
+      const change = { key, before, fields: next.fields, isBlind: isBusy && next.mayBeBlind };
+      return {
+        state: { ...state, write: { phase: 'committing', intent, attempt, change, sentAtMs: nowMs } },
+        request: { kind: 'commit', operations: operationsOf(change) },
+      };
+    }
+  }
+}
+
+function onOutcome(state: State, outcome: Outcome, nowMs: number): Step {
+  if (state.write?.phase !== 'committing') return { state };
+  const { intent, attempt, change, sentAtMs } = state.write;
+  const { key } = intent;
+  switch (outcome.kind) {
+    case 'conflict':
+      return read(state, intent, attempt + 1);
+    case 'refused':
+      return finish(state, intent, { ...outcome, key });
+    case 'unknown':
+      return finish({ ...state, undo: null }, intent, { ...outcome, key });
+    case 'applied': {
+      const result = resultOf(change, outcome.cas, sentAtMs, nowMs);
+      const next = { ...showResult(state, intent, result), undo: undoOf(intent, change, result) };
+      return finish(next, intent, { kind: 'applied', key, intent, change });
+    }
+  }
+}
+
+function showResult(state: State, intent: Intent, stored: Item | null): State {
+  const { key } = intent;
+  const form = { ...formOf(state, key), stored };
+  if (formKeyOf(intent) === NEW_ITEM) return update(update(state, NEW_ITEM, EMPTY_FORM), key, form);
+  if (intent.kind === 'save' && stored) return update(state, key, afterSave(form, intent, stored));
+  return update(state, key, isEdited(form) ? form : withBase(form, stored));
+}
+
+/** A restored lock would have a token that its holder does not know, and a blind write replaced an unknown version. */
+function undoOf({ kind, key }: Intent, change: Change, result: Item | null): State['undo'] {
+  if (kind === 'break' || kind === 'undo' || change.isBlind) return null;
+  return { kind: 'undo', key, change, result, isSuperseded: false };
+}
+
+function finish(state: State, intent: Intent, notice: Notice | null): Step {
+  return { state: update({ ...state, write: null, revision: state.revision + 1, notice }, formKeyOf(intent), {}) };
+}

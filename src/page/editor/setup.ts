@@ -1,0 +1,48 @@
+import { HighlightStyle, LRLanguage, syntaxHighlighting } from '@codemirror/language';
+import type { Extension } from '@codemirror/state';
+import { EditorView, highlightSpecialChars, lineNumbers } from '@codemirror/view';
+import { tags } from '@lezer/highlight';
+import { parser } from '@lezer/json';
+
+/** What the editor and the view of a difference have in common. Their colors are the variables of `data.css`. */
+
+const tint = (color: string, percent: number) => `color-mix(in srgb, var(--${color}) ${percent}%, transparent)`;
+
+const THEME = EditorView.theme({
+  '&': { flex: '1', minWidth: '0' },
+  '&.cm-focused': { outline: 'none' },
+  '.cm-scroller': { font: 'inherit', overflow: 'auto' },
+  '& .cm-content': { padding: '0.5em 0', caretColor: 'var(--ink)' },
+  '.cm-line, .cm-deletedChunk': { padding: '0 0.75em' },
+  '& .cm-gutters': { color: 'var(--soft)', background: 'var(--paper)', borderColor: 'var(--rule)' },
+  '.cm-lineNumbers .cm-gutterElement': { minWidth: '2.75em', padding: '0 0.6em' },
+  '.cm-errorLine': { background: tint('alarm', 12), boxShadow: 'inset 2px 0 var(--alarm)' },
+  '&.cm-merge-b .cm-deletedChunk': { background: tint('alarm', 10) },
+  '&.cm-merge-b .cm-deletedChunk .cm-deletedText': { background: tint('alarm', 22), textDecoration: 'line-through' },
+  '&.cm-merge-b .cm-changedLine': { background: tint('added', 10) },
+  '&.cm-merge-b .cm-changedText': { background: tint('added', 22) },
+  '& .cm-collapsedLines': { padding: '0 0.75em', color: 'var(--soft)', background: 'var(--paper)' },
+  '.cm-collapsedLines:before, .cm-collapsedLines:after': { display: 'none' },
+});
+
+export const JSON_SYNTAX: Extension = [
+  LRLanguage.define({ parser }),
+  syntaxHighlighting(
+    HighlightStyle.define([
+      { tag: tags.propertyName, color: 'var(--reads)' },
+      { tag: tags.string, color: 'var(--added)' },
+      { tag: [tags.number, tags.bool, tags.null], color: 'var(--writes)' },
+    ]),
+  ),
+];
+
+export function commonExtensions(label: string): Extension {
+  const attributes = EditorView.contentAttributes.of({ 'aria-label': label });
+  return [THEME, lineNumbers(), highlightSpecialChars(), EditorView.lineWrapping, attributes];
+}
+
+/** Outside a shadow root, CodeMirror would add a `<style>` element, which the content security policy blocks. */
+export function mountView(host: HTMLElement): EditorView {
+  const root = host.attachShadow({ mode: 'open' });
+  return new EditorView({ root, parent: root });
+}

@@ -1,0 +1,24 @@
+import { useRef } from 'preact/hooks';
+import type { Send } from '../store/http.ts';
+import { type Identity, pinToCluster, readIdentity } from '../store/identity.ts';
+import { usePoll } from './use-poll.ts';
+
+export interface Connection {
+  readonly identity: Identity;
+  readonly send: Send;
+}
+
+/** A relative URL would inherit a username and password from the page's address, which `fetch` rejects. */
+const sendToAnyCluster: Send = (path, init) =>
+  fetch(location.origin + location.pathname.replace(/\/[^/]*$/, '') + path, init);
+
+/** Stays with the first cluster that responds. The user and their grants can change, so they are polled. */
+export function useConnection(retries: number) {
+  const connection = useRef<Connection | null>(null);
+  const polled = usePoll('identity', retries, async (signal) => {
+    const identity = await readIdentity(connection.current?.send ?? sendToAnyCluster, signal);
+    const send = connection.current?.send ?? pinToCluster(sendToAnyCluster, identity.cluster.id);
+    connection.current = { identity, send };
+  });
+  return { connection: connection.current, polled };
+}
