@@ -2,19 +2,29 @@ import { copyFileSync } from 'node:fs';
 import type { Page } from 'playwright-core';
 import { expect, it, onTestFinished } from 'vitest';
 import { hasBrowser } from '../support/browser.ts';
-import { field, follow, lockValue, press, see, startDataSite } from './data-page.ts';
+import { field, follow, lockValue, press, see, startDataSite, textOf } from './data-page.ts';
 
 /** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, and writes others to `build/pictures`. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
 const THEMES = ['light', 'dark'] as const;
-const CHECKOUT = '{"currency":"EUR","freeShippingFrom":50,"guestCheckout":true}';
+const CHECKOUT = JSON.stringify({
+  currency: 'EUR',
+  freeShippingFrom: 50,
+  guestCheckout: true,
+  payments: ['card', 'invoice', 'paypal'],
+  retry: { attempts: 3, delayMs: 250 },
+  supportEmail: 'help@shop.example',
+});
+const SETTINGS =
+  'currencies discounts holidays languages maintenance newsletter opening-hours payments returns reviews shipping tax-rates theme warehouses'.split(
+    ' ',
+  );
 
 async function checkLayout(page: Page, name: string) {
   for (const width of [360, 1280]) {
     await page.setViewportSize({ width, height: 720 });
     expect(await page.evaluate('document.documentElement.scrollWidth'), name).toBe(width);
     for (const colorScheme of wantsScreenshots ? THEMES : []) {
-      await page.setViewportSize({ width, height: 860 });
       await page.emulateMedia({ colorScheme });
       await page.screenshot({ path: `build/pictures/data-${name}-${width}-${colorScheme}.png` });
     }
@@ -24,7 +34,7 @@ async function checkLayout(page: Page, name: string) {
 it.skipIf(!hasBrowser)('fits the data page on a phone and a laptop, and contacts no other server', async () => {
   const site = await startDataSite(1);
   onTestFinished(site.stop);
-  for (const name of ['features:search', 'limits:api', 'regions:eu', 'maintenance'])
+  for (const name of ['features:search', 'limits:api', 'regions:eu', ...SETTINGS])
     await site.set(`shop:config:${name}`, 'off');
   await site.set('shop:config:checkout', CHECKOUT);
   await site.set('shop:config:banner', 'Winter sale ends tonight', { ttl: 20_000 });
@@ -48,10 +58,15 @@ it.skipIf(!hasBrowser)('fits the data page on a phone and a laptop, and contacts
   await see(page, /^Saved/);
   await checkLayout(page, 'item');
   await press(page, 'Dismiss');
-  await field(page).fill(CHECKOUT);
-  await site.set('shop:config:checkout', CHECKOUT.replace('EUR', 'USD'));
+  await field(page).fill((await textOf(page)).replace('40', '35'));
+  await site.set('shop:config:checkout', CHECKOUT.replace('50', '45'));
   await see(page, 'Stored version');
   await checkLayout(page, 'conflict');
+  await follow(page, 'New item');
+  await field(page).fill('{"a": 1,\n"b" 2}');
+  await press(page, 'Set TTL');
+  await see(page, 'valid JSON');
+  await checkLayout(page, 'new');
   await follow(page, 'Locks');
   await see(page, 'web-2');
   await checkLayout(page, 'locks');
@@ -59,5 +74,5 @@ it.skipIf(!hasBrowser)('fits the data page on a phone and a laptop, and contacts
   await checkLayout(page, 'break');
   expect([...origins]).toEqual([site.origin]);
   for (const theme of wantsScreenshots ? THEMES : [])
-    copyFileSync(`build/pictures/data-item-1280-${theme}.png`, `docs/images/data-page-${theme}.png`);
+    copyFileSync(`build/pictures/data-conflict-1280-${theme}.png`, `docs/images/data-page-${theme}.png`);
 });

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHROMIUM, hasBrowser } from '../support/browser.ts';
-import { type DataSite, field, follow, lockValue, press, see, startDataSite } from './data-page.ts';
+import { type DataSite, field, follow, lockValue, press, see, startDataSite, textOf } from './data-page.ts';
 
 describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () => {
   let site: DataSite;
@@ -16,13 +16,14 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     await field(page).fill('green');
     expect(page.url()).toBe(`${site.origin}/data#key=config:color`);
     await press(page, 'Save');
+    await press(page, 'Keep flags 7');
     await see(page, 'Saved config:color.');
     const kept = { flags: 7, ttl: expect.closeTo(5000, -3) };
     expect(await site.get('config:color')).toMatchObject({ value: 'green', ...kept });
     await press(page, 'Undo');
     await see(page, 'Undid');
     expect(await page.locator(':focus').textContent()).toContain('Undid');
-    expect(await field(page).inputValue()).toBe('blue');
+    expect(await textOf(page)).toBe('blue');
     expect(await site.get('config:color')).toMatchObject({ value: 'blue', ...kept });
   });
 
@@ -35,8 +36,8 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     });
     await press(page, 'Save');
     await see(page, 'Nothing was changed');
-    expect(await field(page, 'Stored version').inputValue()).toBe('theirs');
-    expect(await field(page).inputValue()).toBe('mine');
+    expect(await field(page, 'Difference').locator('del').textContent()).toBe('theirs');
+    expect(await textOf(page)).toBe('mine');
     await press(page, 'Overwrite with my version');
     await see(page, 'Saved race.');
     expect((await site.get('race'))?.value).toBe('mine');

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished }
 import { CHROMIUM, hasBrowser } from '../support/browser.ts';
 import { startCluster } from '../support/cluster.ts';
 import { basicAuth, passwordOf } from '../support/users.ts';
-import { type DataSite, field, follow, lockValue, press, see, startDataSite } from './data-page.ts';
+import { type DataSite, field, follow, lockValue, press, see, startDataSite, textOf } from './data-page.ts';
 
 const MARKUP = '<img src=x onerror=alert(1)></textarea>';
 
@@ -54,7 +54,8 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     expect((await site.get('keys:greeting'))?.value).toBe('hello!');
     const [change = ''] = await editsOf('keys:greeting');
     await site.cluster.command('undo', '--change', change, '--apply');
-    await expect.poll(() => field(page).inputValue()).toBe('hello');
+    await page.keyboard.press('Escape');
+    await expect.poll(() => textOf(page)).toBe('hello');
   });
 
   it('shows changes as they arrive, and keeps typed text, focus and selection', async () => {
@@ -62,7 +63,7 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     const page = await site.open('#key=live:one');
     await field(page).waitFor();
     await site.set('live:one', 'b');
-    await expect.poll(() => field(page).inputValue()).toBe('b');
+    await expect.poll(() => textOf(page)).toBe('b');
     await field(page).fill('typo');
     await page.keyboard.press('Shift+ArrowLeft');
     await site.set('live:two', '');
@@ -125,13 +126,14 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     await site.set(key, value);
     const encodedKey = Buffer.from(key, 'latin1').toString('hex').replace(/../g, '%$&');
     const page = await site.open(`#key=${encodedKey}&prefix=${encodedKey}`);
-    if (value.length > 1e6) await press(page, 'Show all');
     await appendAndSave(page, '!');
     const stored = await site.get(encodedKey);
     const bytes = stored?.valueBase64 ? Buffer.from(stored.valueBase64, 'base64') : Buffer.from(stored?.value ?? '');
     expect(bytes.equals(Buffer.concat([Buffer.from(value), Buffer.from('!')]))).toBe(true);
-    expect(await page.locator('img').count()).toBe(0);
+    // CodeMirror puts empty images around the part of a long line that is off screen.
+    expect(await page.locator('img:not(.cm-widgetBuffer)').count()).toBe(0);
     expect(await page.locator('main').textContent()).not.toContain('\u202e');
+    expect(await textOf(page)).not.toContain('\u202e');
   });
 
   it('shows a label as text, and does not offer to edit a lock', async () => {
@@ -140,31 +142,64 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     await see(page, `${MARKUP}\\xe2\\x80\\xae`);
     await follow(page, 'lock:markup');
     await see(page, `held by ${MARKUP}`);
-    expect(await page.locator('img, textarea').count()).toBe(0);
+    expect(await page.locator('img, textarea, [contenteditable]').count()).toBe(0);
   });
 
   it('shows a confined user nothing else, and says what is denied', async () => {
     await site.set('billing:1', lockValue('secret'), { ttl: 900 });
     await site.set('shop:stock', '3');
     await site.set('config:currency', 'EUR');
-    for (const address of ['#view=locks', '#key=billing:1&prefix=shop:']) {
+    for (const address of ['#view=locks&prefix=billing:', '#key=billing:1&prefix=shop:']) {
       const denied = await site.open(address, 'shop');
       await see(denied, 'You do not have access');
       expect(await denied.locator('main').textContent()).not.toContain('secret');
     }
     const page = await site.open('', 'shop');
-    await see(page, 'limited to a prefix');
-    expect(await page.getByRole('listitem').count()).toBe(0);
-    await page.getByLabel('Prefix').fill('shop:');
+    await see(page, 'User shop');
+    await see(page, '2 shown');
+    expect(await page.locator('.rows bdi').allTextContents()).toEqual(['config:', 'shop:']);
+    await follow(page, 'shop:');
     await follow(page, 'stock');
     await appendAndSave(page, '0');
     await follow(page, 'Locks');
-    await see(page, 'No locks are held under this prefix');
+    await see(page, 'No locks are held');
     await page.goto(`${site.origin}/data#key=config:currency`);
-    await field(page).fill('USD');
-    await press(page, 'Save');
-    await see(page, /refused.*permission/i);
-    expect(await field(page).inputValue()).toBe('USD');
+    await see(page, 'read-only access');
+    await field(page).press('x');
+    expect(await textOf(page)).toBe('EUR');
+  });
+
+  it('starts a reader at their prefix, and offers them no way to write', async () => {
+    await site.set('shop:motto', 'hello');
+    const page = await site.open('', 'dana');
+    await follow(page, 'motto');
+    await see(page, 'hello');
+    expect(await page.getByText(/^(Save|Delete|New item|Set TTL)$/).count()).toBe(0);
+  });
+
+  it('shows at least 15 keys on a laptop, moves with the arrow keys, and explains an emptied page', async () => {
+    await Promise.all(Array.from({ length: 101 }, (_, i) => site.set(`row:${100 + i}`, `value ${i}`)));
+    const page = await site.open('#prefix=row:');
+    await page.setViewportSize({ width: 1366, height: 650 });
+    const [row, list] = [
+      await page.getByRole('listitem').nth(15).boundingBox(),
+      await page.locator('.results').boundingBox(),
+    ];
+    expect(row?.y).toBeLessThanOrEqual((list?.y ?? 0) + (list?.height ?? 0));
+    for (const key of ['/', 'ArrowDown', 'ArrowDown', 'ArrowDown']) await page.keyboard.press(key);
+    await see(page, 'value 2');
+    await field(page).press('Escape');
+    await page.keyboard.press('ArrowUp');
+    await see(page, 'value 1');
+    await press(page, 'Next page');
+    await site.api.delete('/items/row:200');
+    await see(page, 'There are no more');
+  });
+
+  it('warns of a new key that is not what it seems', async () => {
+    const page = await site.open('#view=new');
+    await field(page, 'Key').fill('bin\\x64 ');
+    await see(page, /ends with white space.*Double each backslash/);
   });
 
   it('gives nothing to a page from another origin, even after a login', async () => {
@@ -219,11 +254,18 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     expect(await editsOf(moment)).toHaveLength(1);
   });
 
-  it('warns while an edit breaks JSON', async () => {
-    await site.set('valid', '{"a":1}');
+  it('edits compact JSON formatted, shows where it is broken, and saves it compact', async () => {
+    await site.set('valid', '{"a":9007199254740993,"a":1.0,"b":"x y"}');
     const page = await site.open('#key=valid');
-    await field(page).fill('{"a":');
-    await see(page, 'no longer a valid JSON');
+    for (const key of ['ArrowDown', 'End', 'Backspace']) await field(page).press(key);
+    await see(page, /no longer a valid JSON.*line 3/);
+    expect(await page.getByText('valid JSON').count()).toBe(1);
+    await page.keyboard.type('7,');
+    await press(page, 'Save');
+    await see(page, 'Saved valid.');
+    await press(page, 'Formatted');
+    const compact = '{"a":90071992547409937,"a":1.0,"b":"x y"}';
+    expect([await textOf(page), (await site.get('valid'))?.value]).toEqual([compact, compact]);
   });
 
   it('labels its data without a majority, and reports an abandoned save as unknown', async () => {
@@ -233,14 +275,14 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     for (const id of [2, 3]) site.cluster.pause(id);
     await press(page, 'Save');
     await see(page, 'may be out of date');
-    await see(page, /^A majority of the nodes did not respond/);
+    await see(page, /^The node is unavailable, or cannot reach a majority/);
     expect(await page.locator('main').textContent()).not.toMatch(/nothing was changed|requestId/i);
     await site.cluster.kill(1, 'SIGKILL');
     await press(page, 'Stop waiting');
     await see(page, 'The outcome is unknown');
     await site.cluster.heal();
     await see(page, /^Live$/);
-    expect(await field(page).inputValue()).toBe('new');
+    expect(await textOf(page)).toBe('new');
     expect((await editsOf('outage')).length).toBeLessThanOrEqual(1);
   });
 

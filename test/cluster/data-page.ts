@@ -11,6 +11,7 @@ import { basicAuth, passwordOf } from '../support/users.ts';
 const USERS = {
   ops: { write: [''], admin: 'full' },
   app: { write: [''] },
+  dana: { read: ['shop:'] },
   shop: { write: ['shop:'], read: ['config:'] },
 };
 
@@ -85,6 +86,8 @@ export async function startDataSite(nodes: number) {
 }
 
 export const field = (page: Page, name = 'Value') => page.getByRole('textbox', { name, exact: true });
+/** The lines of the editor that are on screen. */
+export const textOf = async (page: Page) => (await field(page).locator('.cm-line').allTextContents()).join('\n');
 export const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click();
 export const follow = (page: Page, name: string) => page.getByRole('link', { name }).click();
 export const see = (page: Page, text: string | RegExp) =>

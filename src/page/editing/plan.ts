@@ -39,12 +39,15 @@ export function plan(intent: Intent, stored: Item | null, isBusy: boolean, nowMs
 }
 
 function planSave(save: Save, stored: Item | null, isBusy: boolean): Plan {
-  const { base, fields, isForced } = save;
+  const { base, fields, accepted } = save;
   const edited = fieldsIn(fields);
   if (stored && save.formKey === NEW_ITEM) return stop('exists');
   // Writing a lock would change its token, and so break it.
   if (stored && isLock(stored)) return stop('locked');
-  if (!isForced && conflictOf(edited, base, stored)) return stop(stored ? 'changed' : 'missing');
+  // Agreeing to recreate an item, or to replace its TTL, is not agreeing to overwrite another client's value.
+  const isForced = accepted === 'value' || accepted === 'created';
+  const conflict = conflictOf(edited, base, stored);
+  if (conflict && conflict !== accepted && !isForced) return stop(stored ? 'changed' : 'missing');
   if (stored && edited.length === 0) return stop('unedited');
   // The old TTL may have been down to its last second, and none at all would make a session permanent.
   if (!stored && base && base.ttl !== null && fields.ttl === undefined) return stop('needsTtl');

@@ -56,7 +56,10 @@ export interface Draft {
 export type Field = 'value' | 'ttl' | 'flags';
 export type Fields = Partial<Pick<Item, Field>>;
 
-/** What the user has asked for. It is forced if they have chosen to go ahead despite other clients' writes. */
+/** What another client has done that gets in the way of a draft: changed one of its fields, or the item's existence. */
+export type Conflict = Field | 'created' | 'missing';
+
+/** What the user has asked for. */
 export type Intent = Save | Delete | Break | Undo;
 
 export interface Save {
@@ -67,13 +70,15 @@ export interface Save {
   readonly draft: Draft;
   /** The draft, parsed. */
   readonly fields: Fields;
-  readonly isForced: boolean;
+  /** The warning despite which the user has chosen to go ahead. */
+  readonly accepted: Conflict | null;
 }
 
 export interface Delete {
   readonly kind: 'delete';
   readonly key: Bytes;
   readonly base: Item;
+  /** The user has been warned that the item keeps changing. */
   readonly isForced: boolean;
 }
 
@@ -138,7 +143,8 @@ export type FormEvent =
   | { readonly kind: 'focus'; readonly isFocused: boolean }
   | { readonly kind: 'format'; readonly formatsJson: boolean }
   | { readonly kind: 'edit'; readonly draft: Draft }
-  | { readonly kind: 'discard' | 'save' | 'overwrite' | 'delete' };
+  | { readonly kind: 'save'; readonly accepted?: Conflict | null }
+  | { readonly kind: 'discard' | 'delete' };
 
 export type Event =
   | FormEvent

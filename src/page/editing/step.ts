@@ -60,7 +60,6 @@ export function step(state: State, event: Event, nowMs: number): Step {
     case 'edit':
     case 'discard':
     case 'save':
-    case 'overwrite':
     case 'delete':
       return openKey === null ? { state } : stepForm(state, openKey, event);
     case 'break':
@@ -125,9 +124,8 @@ function stepForm(state: State, key: Bytes, event: FormEvent): Step {
       return { state: update(moveOn(state), key, { draft: { ...form.draft, ...event.draft } }) };
     case 'discard':
       return { state: state.write ? state : update(moveOn(state), key, { draft: {} }) };
-    case 'save':
-    case 'overwrite': {
-      const save = parseForm(key, form, event.kind === 'overwrite');
+    case 'save': {
+      const save = parseForm(key, form, event.accepted ?? null);
       if (typeof save !== 'string') return begin(state, save);
       return { state: { ...state, notice: { kind: 'stopped', key, obstacle: save } } };
     }

@@ -1,6 +1,6 @@
 import { hasLockId } from '../../base/lock-id.ts';
 import type { Item } from '../store/reads.ts';
-import type { Field } from './state.ts';
+import type { Conflict, Field } from './state.ts';
 
 /** Compares versions of an item. The CAS value is not enough, because `touch` keeps it. */
 
@@ -35,11 +35,7 @@ export function withFields(item: Item, fields: readonly Field[], source: Item): 
 }
 
 /** Returns the first field that both the user and another client have changed, or what else happened to the item. */
-export function conflictOf(
-  edited: readonly Field[],
-  base: Item | null,
-  stored: Item | null,
-): Field | 'created' | 'missing' | null {
+export function conflictOf(edited: readonly Field[], base: Item | null, stored: Item | null): Conflict | null {
   if (base === null) return stored && 'created';
   if (stored === null) return 'missing';
   return edited.find((field) => differIn(field, base, stored)) ?? null;

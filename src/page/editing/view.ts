@@ -78,7 +78,7 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
   }
 }
 
-const UNDO_COMMAND = 'find its ID with `raftkv changes`, and run `raftkv undo --change ID`';
+const UNDO_COMMAND = "find the change's ID with `raftkv changes`, and run `raftkv undo --change ID`";
 const VERBS = { save: 'Saved', delete: 'Deleted', break: 'Broke the lock', undo: 'Undid the change to' };
 
 function successText(state: State, { key, intent, change }: Notice & { kind: 'applied' }, hasDraft: boolean): string {
@@ -94,7 +94,7 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
       ? 'It has since expired or been deleted.'
       : state.undo?.isSuperseded && 'Another client has written it since.',
     hasLostTtl && 'It no longer expires, so set a TTL if it needs one.',
-    isBlind && `The item was too busy to keep its previous version here. To revert the change, ${UNDO_COMMAND}.`,
+    isBlind && `The item was too busy to keep its previous version here. To revert it, ${UNDO_COMMAND}.`,
   ];
   return sentences.filter(Boolean).join(' ');
 }
@@ -114,5 +114,6 @@ const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string> = {
   busy: (name) => `${name} changes too often to keep its value. Try again, or replace the value too.`,
   superseded: (name) =>
     `${name} has been written since your change. To revert it anyway, ${UNDO_COMMAND} with \`--force\`.`,
-  expired: (name) => `The previous version of ${name} would have expired by now, so \`raftkv undo\` skips it too.`,
+  expired: (name) =>
+    `The previous version of ${name} would have expired by now. To see what remains to revert, ${UNDO_COMMAND}.`,
 };

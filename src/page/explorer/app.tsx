@@ -5,7 +5,7 @@ import { keyText } from '../store/bytes.ts';
 import { type Item, readItem } from '../store/reads.ts';
 import { routeOfKey } from '../store/route.ts';
 import { Confirmation } from './confirmation.tsx';
-import { ItemPane, NoItem } from './item-pane.tsx';
+import { ItemPane } from './item-pane.tsx';
 import { useListKeys } from './keyboard.ts';
 import { ListingPane, useListing } from './listing-pane.tsx';
 import { ReadProblem, StatusBar } from './notices.tsx';
@@ -82,7 +82,7 @@ function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
         <div class="panes">
           <ListingPane {...props} {...listing} title={title} />
           {view.form && <ItemPane key={view.form.key} {...props} form={view.form} />}
-          {!view.form && route.view === 'keys' && <NoItem />}
+          {!view.form && route.view === 'keys' && <p class="item empty">Select a key to see its value.</p>}
         </div>
         <StatusBar {...props} stopWaiting={stopWaiting} />
         {view.question && <Confirmation question={view.question} dispatch={dispatch} />}

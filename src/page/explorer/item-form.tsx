@@ -37,7 +37,7 @@ export function ItemForm({
     >
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
       <ValueField {...fieldProps} dispatch={dispatch} />
-      {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'overwrite' })} />}
+      {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'save', accepted: form.conflict })} />}
       <div class="controls">
         {canWrite ? <MetadataFields {...fieldProps} /> : <small>You have read-only access to this item.</small>}
         <div class="actions">

@@ -63,15 +63,3 @@ function Facts({ item: { size, ttl, flags, cas } }: { item: Item }) {
     </dl>
   );
 }
-
-export function NoItem() {
-  return (
-    <div class="item empty">
-      <p>Select a key to see its value.</p>
-      <small>
-        <kbd>/</kbd> search <kbd>↑</kbd>
-        <kbd>↓</kbd> move between keys <kbd>Esc</kbd> back to the list
-      </small>
-    </div>
-  );
-}

@@ -42,6 +42,11 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
       <div class="results">
         {rows > 0 &&
           (isLocks ? <LockTable {...props} locks={listing.locks} /> : <KeyList route={route} listing={listing} />)}
+        {polled.state === 'denied' && !isLocks && (
+          <p class="note">
+            <WiderSearch route={route} />
+          </p>
+        )}
         {rows === 0 && isComplete && (
           <p class="note">{hasPrevious ? 'There are no more after the previous page.' : <NoRows route={route} />}</p>
         )}
@@ -64,11 +69,16 @@ function NoRows({ route }: { route: Route }) {
   const { view, prefix, match } = route;
   if (view === 'locks') return <>No locks are held{prefix && ' under this prefix'}.</>;
   if (prefix === '' && match === '') return <>There are no items.</>;
-  const wider = `*${match || prefix}*`.replace(/\*+/g, '*');
   return (
     <>
-      No key {match ? 'matches this pattern' : 'starts with this prefix'}.{' '}
-      {wider !== match && <a href={linkTo({ ...route, prefix: '', match: wider })}>Search for {keyText(wider)}</a>}
+      No key {match ? 'matches this pattern' : 'starts with this prefix'}. <WiderSearch route={route} />
     </>
+  );
+}
+
+function WiderSearch({ route }: { route: Route }) {
+  const match = `*${route.match || route.prefix}*`.replace(/\*+/g, '*');
+  return match === route.match ? null : (
+    <a href={linkTo({ ...route, prefix: '', match })}>Search for {keyText(match)}</a>
   );
 }

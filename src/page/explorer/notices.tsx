@@ -54,8 +54,15 @@ export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { 
   const elsewhere = view.unsavedKeys.filter((key) => key !== form?.key);
   return (
     <div class="status" data-tone={status?.tone}>
+      {!status && route.view !== 'locks' && (
+        <small class="shortcuts">
+          <kbd>/</kbd> Search <kbd>↑ ↓</kbd> Move between keys <kbd>Esc</kbd> Back to the list
+        </small>
+      )}
       <p ref={element} role="status" tabIndex={-1}>
-        {status?.text}
+        {status?.text
+          .split(/`(raftkv [^`]+|--force)`/)
+          .map((part, at) => (at % 2 === 0 ? part : <code key={part}>{part}</code>))}
       </p>
       {elsewhere.length > 0 && (
         <nav class="actions" aria-label="Unsaved edits">

@@ -1,16 +1,16 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { encodeUtf8, keyText, unescapeBytes } from '../../../src/page/store/bytes.ts';
-import { fromEditable, toEditable } from '../../../src/page/store/draft.ts';
-import { formatJson } from '../../../src/page/store/formatting.ts';
-import { linkTo, parseRoute, SEPARATORS } from '../../../src/page/store/route.ts';
+import { fromEditable, toEditable } from '../../../src/page/store/editable.ts';
+import { formatJson, ttlText } from '../../../src/page/store/formatting.ts';
+import { linkTo, parseRoute, routeOfSearch, SEPARATORS, searchTextOf } from '../../../src/page/store/route.ts';
 import { SEED } from '../../support/seed.ts';
 
 const PIECES = [...'\r\n\t\0 \\:/&#+=é😀\ufeff\u202e\u200d\u00a0', '\r\n', '\\x41', '%41'].map(encodeUtf8);
 const bytes = fc.string({ unit: fc.constantFrom(...PIECES, '\xff') });
 const RUNS = { seed: SEED, numRuns: 500 };
 
-it('keeps every byte of a value through a textarea', () => {
+it('keeps every byte of a value through an editor', () => {
   fc.assert(
     fc.property(bytes, (value) => {
       const editable = toEditable(value);
@@ -27,6 +27,31 @@ it('does not escape ordinary text', () => {
   expect(toEditable('a\r\nb')).toEqual({ text: 'a\nb', notation: 'crlf' });
 });
 
+it('keeps a byte order mark out of the text, so that backslashes stay as typed', () => {
+  const text = '"C:\\\\new"';
+  expect(fromEditable({ ...toEditable(encodeUtf8('\ufeff{}')), text })).toBe(encodeUtf8(`\ufeff${text}`));
+});
+
+it('keeps every token of JSON through formatting, and the spaces of any other text', () => {
+  fc.assert(
+    fc.property(fc.json({ maxDepth: 3 }), fc.constantFrom('', ' '), (json, space) => {
+      const value = encodeUtf8(`[${json},${space}1.0,"\\u0041 \\" ,"]`);
+      expect(fromEditable(toEditable(value, true))).toBe(value);
+    }),
+    { seed: SEED },
+  );
+  expect(fromEditable({ text: 'Closed today', notation: 'formatted' })).toBe('Closed today');
+});
+
+it('does not take a folder with an asterisk for a pattern', () => {
+  const route = parseRoute('#prefix=a*:');
+  expect(routeOfSearch(route, searchTextOf(route))).toEqual(route);
+});
+
+it('shows the hours of a long TTL', () => {
+  expect(ttlText(7 * 86_400 - 1)).toBe('6 days 23 h');
+});
+
 it('shows every key as it can be typed', () => {
   fc.assert(
     fc.property(bytes, (key) => {
@@ -40,7 +65,7 @@ it('shows every key as it can be typed', () => {
 it('links to every key and prefix', () => {
   fc.assert(
     fc.property(bytes, bytes, fc.constantFrom(...SEPARATORS), (key, prefix, separator) => {
-      const route = { view: 'keys', key, prefix, separator } as const;
+      const route = { view: 'keys', key, prefix, match: key + prefix, separator } as const;
       expect(parseRoute(new URL(linkTo(route), 'http://localhost').hash)).toEqual(route);
     }),
     RUNS,

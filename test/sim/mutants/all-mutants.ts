@@ -15,6 +15,7 @@ import { memberMutants } from './member-mutants.ts';
 import { mirrorMutants } from './mirror-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
+import { pageMutants } from './page-mutants.ts';
 import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
 import { pipeliningMutants } from './pipelining-mutants.ts';
@@ -57,6 +58,7 @@ export const allMutants: readonly Mutant[] = [
   ...quotaMutants,
   ...undoMutants,
   ...requestIdMutants,
+  ...pageMutants,
 ];
 
 export function changesOf(mutant: Mutant): readonly Change[] {

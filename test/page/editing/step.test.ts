@@ -1,0 +1,111 @@
+import { expect, it } from 'vitest';
+import type { Event } from '../../../src/page/editing/state.ts';
+import { Scene, startStore } from './scene.ts';
+
+/** What must succeed, and cases that the property test does not generate. */
+
+async function open(fields: object = {}) {
+  const scene = new Scene(await startStore());
+  await scene.writeAsOther({ op: 'set', value: '100', ...fields });
+  scene.dispatch(await scene.poll());
+  /** Returns what the page says in the end. */
+  async function run(event: Event, beforeCommit = async () => {}) {
+    scene.dispatch(event);
+    while (scene.request) {
+      if (scene.request.kind === 'commit') await beforeCommit();
+      await scene.execute();
+      scene.deliver();
+    }
+    return scene.screen.says;
+  }
+  return { scene, run, secondsLeft: () => ((scene.stored()?.expiresAtMs ?? 0) - Date.now()) / 1000 };
+}
+
+it('changes only the flags of the latest value', async () => {
+  const { scene, run, secondsLeft } = await open();
+  scene.dispatch({ kind: 'edit', draft: { flags: '2' } });
+  await scene.writeAsOther({ op: 'set', value: '93', ttl: 60 });
+  await run({ kind: 'save' });
+  expect([scene.stored(), secondsLeft()]).toMatchObject([{ value: '93', flags: 2 }, 60]);
+});
+
+it("replaces another client's TTL only after a warning, and never by undoing", async () => {
+  const { scene, run, secondsLeft } = await open();
+  scene.dispatch({ kind: 'edit', draft: { ttl: '60' } });
+  await scene.writeAsOther({ op: 'touch', ttl: 500 });
+  await run({ kind: 'save' });
+  expect([scene.screen.form.conflict, secondsLeft()]).toEqual(['ttl', 500]);
+  await run({ kind: 'save', accepted: scene.screen.form.conflict });
+  expect(secondsLeft()).toBe(60);
+  await scene.writeAsOther({ op: 'touch', ttl: 900 });
+  expect(await run({ kind: 'undo' })).toContain('raftkv undo');
+  expect(secondsLeft()).toBe(900);
+});
+
+it('undoes a forced save to the version that it replaced, even if that was never on screen', async () => {
+  const { scene, run } = await open();
+  scene.type('0');
+  await scene.writeAsOther({ op: 'incr' });
+  await run({ kind: 'save' });
+  await scene.writeAsOther({ op: 'incr' });
+  await run({ kind: 'save', accepted: scene.screen.form.conflict });
+  await run({ kind: 'undo' });
+  expect(scene.stored()?.value).toBe('102');
+});
+
+it('undoes a TTL that has run out', async () => {
+  const { scene, run, secondsLeft } = await open();
+  scene.dispatch({ kind: 'edit', draft: { ttl: '3' } });
+  await run({ kind: 'save' });
+  scene.wait(4);
+  await run({ kind: 'undo' });
+  expect([scene.stored()?.value, secondsLeft()]).toEqual(['100', Number.POSITIVE_INFINITY]);
+});
+
+it('undoes a deletion with the remaining TTL, unless the item would have expired', async () => {
+  const { scene, run, secondsLeft } = await open({ ttl: 60 });
+  async function deleteAndUndo() {
+    scene.dispatch({ kind: 'delete' });
+    await run({ kind: 'confirm' });
+    scene.wait(40);
+    return run({ kind: 'undo' });
+  }
+  await deleteAndUndo();
+  expect(secondsLeft()).toBe(20);
+  expect(await deleteAndUndo()).toContain('would have expired');
+});
+
+it('keeps the old text as an edit if it is typed again during a save', async () => {
+  const { scene, run } = await open();
+  scene.type('1000');
+  expect(await run({ kind: 'save' }, async () => scene.type('100'))).toContain('the one on screen is not');
+  await run({ kind: 'save' });
+  expect(scene.stored()?.value).toBe('100');
+});
+
+it('ignores a read that predates its own write', async () => {
+  const { scene, run } = await open();
+  const late = await scene.poll();
+  scene.type('0');
+  await run({ kind: 'save' });
+  scene.dispatch(late);
+  expect(scene.screen.form.value.text).toBe('0');
+});
+
+it('says so if a counter expires just before it is overwritten, and thereby loses its TTL', async () => {
+  const { scene, run } = await open({ ttl: 60 });
+  scene.type('0');
+  await run({ kind: 'save', accepted: 'value' }, async () =>
+    JSON.stringify(scene.request).includes('check') ? scene.writeAsOther({ op: 'incr' }) : scene.wait(61),
+  );
+  expect(await run(await scene.poll())).toContain('no longer expires');
+});
+
+it.each([{ ttl: '' }, { ttl: '0' }, { ttl: '1.5' }, { flags: '-1' }, { flags: '4294967296' }])(
+  'explains why it does not save %j',
+  async (draft) => {
+    const { scene, run } = await open();
+    scene.dispatch({ kind: 'edit', draft });
+    expect(await run({ kind: 'save' })).toContain('must be a whole number');
+  },
+);
