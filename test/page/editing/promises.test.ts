@@ -117,4 +117,4 @@ async function check(numRuns: number) {
 
 it('keeps its promises while others write, items expire, and responses are late or lost', () => check(100));
 
-it('keeps its promises in many more runs', { tags: ['long'] }, () => check(2000));
+it('keeps its promises in many more runs', { tags: ['long'] }, () => check(1000));

@@ -17,8 +17,8 @@ export type Store = Awaited<ReturnType<typeof startStore>>;
 export type Version = ReturnType<Scene['stored']>;
 
 export async function startStore() {
-  const time = { nowMs: Date.now() };
-  vi.spyOn(Date, 'now').mockImplementation(() => time.nowMs);
+  vi.useFakeTimers({ toFake: ['Date'] });
+  onTestFinished(() => void vi.useRealTimers());
   const clock = { ...systemClock, wallMs: () => Date.now() };
   const http = { host: '127.0.0.1', port: 0, ownHost: 'localhost', origins: [], readDataPage: () => Buffer.alloc(0) };
   const { server, replica } = await serveStore({}, new FakeReplica({ clock }), { http, clock });
@@ -26,8 +26,10 @@ export async function startStore() {
   const agent = new Agent({ keepAlive: true });
   onTestFinished(() => agent.destroy());
   // `fetch` would take most of the test's time.
-  const send: Send = (path, { method, body }) =>
+  const send: Send = (target, { method, body }) =>
     new Promise((resolve, reject) => {
+      // Nothing is resent here, and after a jump of the clock, a node would refuse a request ID as delayed.
+      const path = target.replace(/\?requestId=.*/, '');
       request({ host: http.host, port: server.httpPort, agent, method, path }, async (response) => {
         const [status, content] = [response.statusCode, await json(response)];
         resolve({ ok: status === 200, status, json: async () => content } as Response);
@@ -35,7 +37,7 @@ export async function startStore() {
         .on('error', reject)
         .end(body);
     });
-  return { replica, send, time, keys: 0 };
+  return { replica, send, keys: 0 };
 }
 
 const { signal } = new AbortController();
@@ -118,7 +120,7 @@ export class Scene {
   }
 
   wait(seconds: number): void {
-    this.#store.time.nowMs += seconds * 1000;
+    vi.setSystemTime(Date.now() + seconds * 1000);
     this.#store.replica.applyClockEntry();
   }
 }
