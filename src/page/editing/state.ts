@@ -83,7 +83,7 @@ export interface Delete {
 }
 
 /** Names the holder that the user clicked, not the latest one. It cannot be forced. */
-export interface Break extends Pick<Lock, 'key' | 'label' | 'token'> {
+interface Break extends Pick<Lock, 'key' | 'label' | 'token'> {
   readonly kind: 'break';
 }
 
@@ -107,7 +107,7 @@ export interface Change {
   readonly isBlind: boolean;
 }
 
-export type Write = { readonly intent: Intent; readonly attempt: number } & (
+type Write = { readonly intent: Intent; readonly attempt: number } & (
   | { readonly phase: 'reading' }
   | { readonly phase: 'committing'; readonly change: Change; readonly sentAtMs: number; readonly delay?: string }
 );
