@@ -77,6 +77,9 @@ describe('the software bill of materials', () => {
   const locked: Record<string, { version: string; license: string }> = readJson('../package-lock.json').packages;
   /** esbuild names each source file in a comment, except in the pages, which are minified. */
   const IN_PAGES = [
+    ...Object.keys(locked).filter((folder) =>
+      /\/(@codemirror|@lezer|@marijn|crelt|style-mod|w3c-keyname)\b/.test(folder),
+    ),
     'node_modules/preact',
     'node_modules/uplot',
     'node_modules/@fontsource-variable/atkinson-hyperlegible-next',

@@ -137,7 +137,10 @@ async function checkTypes(mutant: Mutant, folder: string): Promise<void> {
   const allowed = ['--allowUnreachableCode', 'true', '--noUnusedLocals', 'false', '--noUnusedParameters', 'false'];
   // Checking only the changed files and their imports is much faster than checking the project.
   const files = changesOf(mutant).map(({ file }) => `src/${file}`);
-  writeFileSync(join(folder, 'mutant.json'), JSON.stringify({ extends: './tsconfig.json', include: files }));
+  writeFileSync(
+    join(folder, 'mutant.json'),
+    JSON.stringify({ extends: './tsconfig.json', exclude: [], include: files }),
+  );
   const tsc = join(root, 'node_modules/typescript/bin/tsc');
   const output = await outputOf([tsc, '--noEmit', '-p', 'mutant.json', ...allowed], folder);
   if (output !== '') throw new Error(`not valid TypeScript:\n${output}`);
