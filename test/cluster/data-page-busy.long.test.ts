@@ -145,6 +145,41 @@ describe.skipIf(!hasBrowser)(`the data page on a busy store (skipped without ${C
     await see(page, '1 shown');
   });
 
+  it('finds text far down a value, and keeps that line in view when a conflict appears', async () => {
+    await site.set('long', `${'line\n'.repeat(500)}needle`);
+    const page = await site.open('#key=long');
+    await field(page).press('Control+f');
+    await page.keyboard.type('needle');
+    for (const key of ['Enter', 'Escape', 'x']) await page.keyboard.press(key);
+    await site.set('long', 'theirs');
+    await see(page, 'Your version');
+    const overflow = async () => {
+      const line = await field(page).getByText('x', { exact: true }).boundingBox();
+      return Number(line?.y) - Number((await page.locator('.value footer').boundingBox())?.y);
+    };
+    await expect.poll(overflow).toBeLessThan(0);
+  });
+
+  it('says so if an overwrite replaces a newer value than it has shown', async () => {
+    await site.set('unseen', 'old');
+    const page = await site.open('#key=unseen');
+    await field(page).fill('mine');
+    await site.set('unseen', 'shown');
+    let write: Promise<unknown> | undefined;
+    await beforeEachWrite(page, () => (write ??= site.set('unseen', 'newer')));
+    await press(page, 'Overwrite with my version');
+    await see(page, 'Saved unseen. It replaced a newer value');
+  });
+
+  it('takes the number that is typed right after "Set TTL"', async () => {
+    await site.set('typed-ttl', 'a');
+    const page = await site.open('#key=typed-ttl');
+    await press(page, 'Set TTL');
+    await page.keyboard.type('90000\n');
+    await see(page, 'Saved typed-ttl.');
+    expect((await site.get('typed-ttl'))?.ttl).toBeCloseTo(90_000, -3);
+  });
+
   it('keeps what is typed during a save', async () => {
     await site.set('slow', '');
     const page = await site.open('#key=slow');

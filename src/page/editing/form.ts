@@ -62,7 +62,7 @@ export function afterSave(form: Form, save: Save, result: Item): Form {
   return withBase({ ...form, draft }, withFields(form.base ?? result, fieldsIn(save.fields), result));
 }
 
-export function parseForm(formKey: string, { base, draft }: Form, accepted: Save['accepted']): Save | Obstacle {
+export function parseForm(formKey: string, { base, draft, stored }: Form, accepted: Save['accepted']): Save | Obstacle {
   const { value, ttl, flags } = draft;
   const key = formKey === NEW_ITEM ? unescapeBytes(draft.key ?? '') : formKey;
   if (key === '' || key.length > LIMITS.keyBytes) return 'badKey';
@@ -73,7 +73,7 @@ export function parseForm(formKey: string, { base, draft }: Form, accepted: Save
     ...(ttl !== undefined && { ttl: ttl === null ? null : Number(ttl) }),
     ...(flags !== undefined && { flags: Number(flags) }),
   };
-  return { kind: 'save', key, formKey, base, draft, fields, accepted };
+  return { kind: 'save', key, formKey, base, draft, fields, accepted, seenValue: stored?.value };
 }
 
 const isIntegerIn = (text: string, min: number, max: number) =>

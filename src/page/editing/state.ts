@@ -72,6 +72,8 @@ export interface Save {
   readonly fields: Fields;
   /** The warning despite which the user has chosen to go ahead. */
   readonly accepted: Conflict | null;
+  /** The stored value that the user could see at that time. */
+  readonly seenValue: Bytes | undefined;
 }
 
 export interface Delete {

@@ -86,10 +86,13 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
   const { before, fields, isBlind } = change;
   // If the item expired just before a blind write, there was no TTL left to keep.
   const hasLostTtl = isBlind && fields && fields.ttl === undefined && before?.ttl && stored?.ttl === null;
+  const replacedUnseen =
+    intent.kind === 'save' && fields?.value !== undefined && before && before.value !== intent.seenValue;
   const sentences = [
     intent.kind === 'save' && hasDraft
       ? `Your earlier edit to ${keyText(key)} is stored, but the one on screen is not.`
       : `${VERBS[intent.kind]} ${keyText(key)}.`,
+    replacedUnseen && 'It replaced a newer value than the one you saw.',
     fields && stored === null
       ? 'It has since expired or been deleted.'
       : state.undo?.isSuperseded && 'Another client has written it since.',
@@ -106,7 +109,7 @@ const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string> = {
   badFlags: () => `The flags must be a whole number from 0 to ${LIMITS.flags}.`,
   needsTtl: (name) => `Choose an expiration before you recreate ${name}.`,
   unreadable: (name) => `${name} cannot be read at the moment. Try again.`,
-  changed: (name) => `${name} has changed in the meantime.`,
+  changed: (name) => `${name} has changed in the meantime. Overwrite it, or discard your edit.`,
   missing: (name) => `${name} no longer exists.`,
   exists: (name) => `${name} already exists.`,
   locked: (name) => `${name} is now a lock, which can only be broken.`,

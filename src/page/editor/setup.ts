@@ -16,6 +16,8 @@ const THEME = EditorView.theme({
   '.cm-line, .cm-deletedChunk': { padding: '0 0.75em' },
   '& .cm-gutters': { color: 'var(--soft)', background: 'var(--paper)', borderColor: 'var(--rule)' },
   '.cm-lineNumbers .cm-gutterElement': { minWidth: '2.75em', padding: '0 0.6em' },
+  '& .cm-panels': { color: 'var(--ink)', background: 'var(--paper)', borderColor: 'var(--rule)' },
+  '& .cm-search :is(input, button)': { color: 'inherit', background: 'none', font: 'inherit' },
   '.cm-errorLine': { background: tint('alarm', 12), boxShadow: 'inset 2px 0 var(--alarm)' },
   '&.cm-merge-b .cm-deletedChunk': { background: tint('alarm', 10) },
   '&.cm-merge-b .cm-deletedChunk .cm-deletedText': { background: tint('alarm', 22), textDecoration: 'line-through' },

@@ -1,5 +1,6 @@
 import { deleteCharBackwardStrict, history, historyKeymap, insertNewline, standardKeymap } from '@codemirror/commands';
 import { ensureSyntaxTree } from '@codemirror/language';
+import { search, searchKeymap } from '@codemirror/search';
 import { Compartment, EditorState } from '@codemirror/state';
 import { Decoration, EditorView, keymap } from '@codemirror/view';
 import { commonExtensions, JSON_SYNTAX, mountView } from './setup.ts';
@@ -10,6 +11,8 @@ const KEYS = keymap.of([
   { key: 'Backspace', run: deleteCharBackwardStrict, shift: deleteCharBackwardStrict },
   ...standardKeymap,
   ...historyKeymap,
+  // The browser's own search sees only the lines that are on screen.
+  ...searchKeymap,
 ]);
 
 /** How long the search for a syntax error may block the page. */
@@ -23,10 +26,15 @@ export class TextEditor {
   readonly #view: EditorView;
   readonly #onInput: (text: string) => void;
   #text: string | null = null;
+  /** A conflict's difference takes space from the editor, which would hide the line that is being typed. */
+  readonly #resizes = new ResizeObserver(() => {
+    if (this.#view.hasFocus) this.#view.dispatch({ scrollIntoView: true });
+  });
 
   constructor(host: HTMLElement, onInput: (text: string) => void) {
     this.#view = mountView(host);
     this.#onInput = onInput;
+    this.#resizes.observe(host);
   }
 
   /** Text that the user did not type resets the history. Otherwise, Ctrl+Z would revert another client's write. */
@@ -43,6 +51,7 @@ export class TextEditor {
       commonExtensions('Value'),
       KEYS,
       history(),
+      search({ literal: true }),
       listener,
       options.of(options.get(state) ?? []),
       errorMark.of([]),
@@ -76,6 +85,7 @@ export class TextEditor {
   }
 
   destroy(): void {
+    this.#resizes.disconnect();
     this.#view.destroy();
   }
 }

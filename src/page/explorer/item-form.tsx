@@ -1,3 +1,4 @@
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { type Draft, NEW_ITEM } from '../editing/state.ts';
 import type { FormView } from '../editing/view.ts';
 import { type Bytes, encodeUtf8, keyText, unescapeBytes } from '../store/bytes.ts';
@@ -98,6 +99,14 @@ function KeyField({ edit, isReadOnly, text, writable }: FieldProps & { text: str
 function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly }: FieldProps) {
   // A missing item has no expiration to keep. If it had one, nothing is preselected.
   const { ttl = !stored && (base?.ttl ?? null) === null ? null : undefined } = draft;
+  const ttlInput = useRef<HTMLInputElement>(null);
+  const choices = useRef<HTMLFieldSetElement>(null);
+  // After a click on "Set TTL", typing replaces the suggestion. Returning to a draft must not move the focus.
+  useLayoutEffect(() => {
+    if (!choices.current?.matches(':focus-within')) return;
+    ttlInput.current?.focus();
+    ttlInput.current?.select();
+  }, [typeof ttl]);
   const choice = (name: string, isChosen: boolean, chosen: Draft['ttl']) => (
     <button type="button" aria-pressed={isChosen} onClick={() => edit({ ttl: chosen })}>
       {name}
@@ -107,6 +116,7 @@ function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly
     <label class={field}>
       {name}
       <input
+        ref={field === 'ttl' ? ttlInput : null}
         inputMode="numeric"
         autocomplete="off"
         value={text}
@@ -117,7 +127,7 @@ function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly
   );
   return (
     <>
-      <fieldset disabled={isReadOnly}>
+      <fieldset ref={choices} disabled={isReadOnly}>
         <legend>Expiration</legend>
         {stored && choice('Unchanged', ttl === undefined, undefined)}
         {choice('Never', ttl === null, null)}

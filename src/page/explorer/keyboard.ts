@@ -10,7 +10,7 @@ export function useListKeys(): void {
 
 function onKeyDown(event: KeyboardEvent): void {
   const { key, target } = event;
-  if (event.altKey || event.ctrlKey || event.metaKey || event.isComposing) return;
+  if (event.altKey || event.ctrlKey || event.metaKey || event.isComposing || event.defaultPrevented) return;
   if (!(target instanceof HTMLElement) || target.closest('dialog')) return;
   const rows = [...document.querySelectorAll<HTMLAnchorElement>('.rows a')];
   const current = rows.find((row) => row === target) ?? rows.find((row) => row.matches('[aria-current=true]'));
