@@ -129,7 +129,7 @@ function parseFlags(flags: unknown): number {
 }
 
 /**
- * Returns the expiration time that the `ttl` of an HTTP listing gives; null if there is none, or `expiresAt` replaces it.
+ * Returns the expiration time for the `ttl` of a listed item; null if there is none, or `expiresAt` replaces it.
  * @throws InvalidLineError
  */
 export function parseTtl({ ttl = null, expiresAt = null, size }: Fields, nowMs: number): number | null {

@@ -25,7 +25,7 @@ const mayBeFromOlderNode = (status: number) => status === 400 || status === 404;
 /** Enough for a load balancer to go around a cluster of seven, in which only one node has been upgraded. */
 const NODES_TRIED_MAX = 7;
 
-/** Where the node's text gives a verdict on one request, which would be read as that of a save, the page has its own. */
+/** Replaces errors that describe a single attempt, which the user would mistake for the outcome of the whole save. */
 function explain(status: number, { error = `the response has the status ${status}`, remedy = '', reason }: ErrorBody) {
   if (reason === 'WRONG_CLUSTER')
     return 'This address now leads to another cluster, which the page leaves alone. Restore the connection, or reload the page to switch.';
