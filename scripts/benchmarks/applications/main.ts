@@ -7,6 +7,7 @@ import { parseArgs } from 'node:util';
 import { percentile, residentBytes } from '../../../test/support/stored-data.ts';
 import { MIB } from '../benchmark.ts';
 import { formatRates, formatReport, type Settings } from '../compare/report.ts';
+import { measureInTurns } from '../compare/rounds.ts';
 import { COUNTER, type Operations, PATTERNS, type Pattern, type Store, VALUE } from './patterns.ts';
 import { startRaftkvStore } from './raftkv.ts';
 import { startRedisStores } from './redis.ts';
@@ -19,7 +20,7 @@ interface Round {
 const LATENCY_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
 
 const { quick } = parseArgs({ args: process.argv.slice(3), options: { quick: { type: 'boolean' } } }).values;
-const settings: Settings = { rounds: quick ? 1 : 5, seconds: quick ? 0.02 : 1, valueBytes: VALUE.length };
+const settings: Settings = { rounds: quick ? 1 : 6, seconds: quick ? 0.02 : 1, valueBytes: VALUE.length };
 
 function clientAt({ clients }: Store, index: number): Operations {
   const client = clients[index % clients.length];
@@ -51,18 +52,15 @@ async function measure(store: Store, pattern: Pattern, round: number): Promise<R
 
 function formatCell(rounds: readonly Round[]): string {
   const p99sMs = rounds.map(({ latenciesMs }) => percentile(latenciesMs, 0.99));
-  return `${formatRates(rounds.map(({ perSecond }) => perSecond))} (${LATENCY_FORMAT.format(percentile(p99sMs, 0.5))})`;
+  const p99Ms = LATENCY_FORMAT.format(percentile(p99sMs, 0.5));
+  return `${formatRates(rounds.map(({ perSecond }) => perSecond))}<br>${p99Ms} ms`;
 }
 
-/** The stores take turns, so that a temporary slowdown of the machine affects them alike. */
 async function measureRow(stores: readonly Store[], pattern: Pattern): Promise<string[]> {
   const label = `${pattern.label}, ${pattern.callers} ${pattern.callers === 1 ? 'caller' : 'callers'}`;
-  const results = stores.map((store) => ({ store, rounds: [] as Round[] }));
   console.error(`Measuring ${label}`);
-  for (let round = 0; round < settings.rounds; round++) {
-    for (const { store, rounds } of results) rounds.push(await measure(store, pattern, round));
-  }
-  return [label, ...results.map(({ rounds }) => formatCell(rounds))];
+  const columns = await measureInTurns(stores, settings.rounds, (store, round) => measure(store, pattern, round));
+  return [label, ...columns.map(formatCell)];
 }
 
 const stores = [await startRaftkvStore(), ...(await startRedisStores())];
@@ -72,6 +70,6 @@ const rows: string[][] = [];
 for (const pattern of PATTERNS) rows.push(await measureRow(stores, pattern));
 const memory = stores.map(({ pids }) => `${Math.round(Math.max(...pids.map(residentBytes)) / MIB)} MiB`);
 rows.push(['Resident memory of the largest node, at the end', ...memory]);
-console.log(formatReport('Operations per second (p99 in ms)', stores, rows, settings));
+console.log(formatReport('Operations per second, and p99', stores, rows, settings));
 // The servers would keep the event loop alive. Exiting stops them.
 process.exit();

@@ -1,20 +1,18 @@
 /**
  * Compares raftkv with other stores on this machine, and prints the table of docs/reference/benchmarks.md, which also
  * lists the options and the required packages. Progress goes to stderr.
- *
- * All systems run throughout, and take turns within each round, so that a temporary slowdown of the machine affects
- * them alike.
  */
 import { parseArgs } from 'node:util';
 import { buildGenerator, measure, supports, warmUp } from './generator.ts';
 import { formatRates, formatReport, type Settings } from './report.ts';
+import { measureInTurns } from './rounds.ts';
 import { SYSTEMS, type System } from './systems.ts';
 import { WORKLOADS, type Workload } from './workloads.ts';
 
 const { values: options } = parseArgs({
   args: process.argv.slice(3),
   options: {
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '6' },
     seconds: { type: 'string', default: '2' },
     warmup: { type: 'string', default: '30' },
     'value-bytes': { type: 'string', default: '100' },
@@ -44,16 +42,13 @@ function selectOption<T extends { readonly id: string }>(name: 'systems' | 'only
 }
 
 async function measureRow(systems: readonly System[], workload: Workload, settings: Settings): Promise<string[]> {
-  const results = systems.map((system) => ({ system, rates: [] as number[] }));
-  for (let round = 0; round < settings.rounds; round++) {
-    for (const { system, rates } of results) {
-      if (!supports(system, workload)) continue;
-      const rate = await measure(system, workload, { ...settings, round });
-      console.error(`${workload.label}, round ${round + 1}, ${system.name}: ${Math.round(rate)} per second`);
-      rates.push(rate);
-    }
-  }
-  return [workload.label, ...results.map(({ rates }) => formatRates(rates))];
+  const columns = await measureInTurns(systems, settings.rounds, async (system, round) => {
+    if (!supports(system, workload)) return null;
+    const rate = await measure(system, workload, { ...settings, round });
+    console.error(`${workload.label}, round ${round}, ${system.name}: ${Math.round(rate)} per second`);
+    return rate;
+  });
+  return [workload.label, ...columns.map((rates) => formatRates(rates.filter((rate) => rate !== null)))];
 }
 
 const settings: Settings = {

@@ -8,20 +8,25 @@ export interface Settings {
   readonly valueBytes: number;
 }
 
-function median(numbers: readonly number[]): number | null {
+function median(numbers: readonly number[]): number {
   const sorted = numbers.toSorted((a, b) => a - b);
   const lower = sorted[Math.floor((sorted.length - 1) / 2)];
   const upper = sorted[Math.floor(sorted.length / 2)];
-  return lower === undefined || upper === undefined ? null : (lower + upper) / 2;
+  return lower === undefined || upper === undefined ? Number.NaN : (lower + upper) / 2;
 }
 
 /** More digits would only show noise. */
-const RATE_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
+const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
 
-/** Formats the median of the rounds. There are none if a system does not support the workload. */
+export function formatMedian(numbers: readonly number[]): string {
+  return NUMBER_FORMAT.format(median(numbers));
+}
+
+/** Formats the median and the range of the rounds. There are none if a system does not support the workload. */
 export function formatRates(rates: readonly number[]): string {
-  const rate = median(rates);
-  return rate === null ? '–' : RATE_FORMAT.format(rate);
+  if (rates.length === 0) return '–';
+  const range = [Math.min(...rates), Math.max(...rates)].map(NUMBER_FORMAT.format);
+  return `${formatMedian(rates)} (${range.join('–')})`;
 }
 
 export function describeMachine(): string {
@@ -41,7 +46,7 @@ export function formatReport(
   return [
     ...table.map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    `- Method: median of ${rounds} rounds of ${seconds} s, with ${valueBytes}-byte values.`,
+    `- Method: median and range of ${rounds} rounds of ${seconds} s, with ${valueBytes}-byte values.`,
     `- Hardware: ${describeMachine()}.`,
     `- Versions: ${systems.map(({ name, version }) => `${name} ${version}`).join(', ')}.`,
   ].join('\n');

@@ -21,7 +21,7 @@ export interface System {
 }
 
 const RAFTKV = resolve(import.meta.dirname, '../../../bin/raftkv.js');
-/** Debian's location. The manifest of this file lists its dependencies. */
+/** Debian's location. The manifest of this file lists its dependencies. A version in `CLASSPATH` goes first. */
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar';
 const NODE_IDS = [1, 2, 3];
 
@@ -82,7 +82,7 @@ export async function startEtcd(): Promise<System> {
 }
 
 async function startZooKeeper(): Promise<System> {
-  const classPath = ['-cp', ZOOKEEPER_JAR];
+  const classPath = ['-cp', [process.env['CLASSPATH'], ZOOKEEPER_JAR].filter(Boolean).join(':')];
   const version = await versionOf('java', [...classPath, 'org.apache.zookeeper.version.VersionInfoMain']);
   const javaVersion = await versionOf('java', ['--version']);
   const nodes = await planCluster(['client', 'quorum', 'election']);

@@ -6,14 +6,17 @@ import { equal } from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { describeMachine, formatRates } from '../compare/report.ts';
+import { describeMachine, formatMedian, formatRates } from '../compare/report.ts';
+import { measureInTurns } from '../compare/rounds.ts';
 import { type System, startEtcd, startRaftkv } from '../compare/systems.ts';
 import { type Contender, connectEtcd, connectRaftkv } from './contenders.ts';
 
 const { quick } = parseArgs({ args: process.argv.slice(3), options: { quick: { type: 'boolean' } } }).values;
-const ROUNDS = quick ? 1 : 3;
-const ROUND_MS = quick ? 20 : 2000;
-const CLIENT_COUNTS = quick ? [8] : [8, 32, 128];
+const ROUNDS = quick ? 1 : 6;
+const ROUND_MS = quick ? 20 : 3000;
+/** A contended lock changes hands so rarely that one round is not enough for V8 to optimize its code. */
+const WARM_UP_ROUNDS = quick ? 0 : 5;
+const CLIENT_COUNTS = quick ? [8] : [8, 64];
 const HOLD_MS = 1;
 
 interface Workload {
@@ -22,15 +25,17 @@ interface Workload {
   count(client: Contender): Promise<number>;
 }
 
+function lockWorkload(key: string): Workload {
+  let count = 0;
+  // Two holders at a time would lose an increment.
+  const work = async () => {
+    count = await sleep(HOLD_MS, count + 1);
+  };
+  return { call: (client) => client.withLock(key, work), count: async () => count };
+}
+
 const WORKLOADS: Readonly<Record<string, (key: string) => Workload>> = {
-  'One lock': (key) => {
-    let count = 0;
-    // Two holders at a time would lose an increment.
-    const work = async () => {
-      count = await sleep(HOLD_MS, count + 1);
-    };
-    return { call: (client) => client.withLock(key, work), count: async () => count };
-  },
+  'One lock': lockWorkload,
   '`update` of one key': (key) => ({ call: (client) => client.update(key), count: (client) => client.read(key) }),
 };
 
@@ -59,8 +64,8 @@ async function measure({ connect, native: { ports } }: Store, clientCount: numbe
 }
 
 function formatCell(rounds: readonly Round[]): string {
-  const longestMs = formatRates(rounds.map((round) => Math.round(round.longestMs)));
-  return `${formatRates(rounds.map(({ perSecond }) => perSecond))} (${longestMs})`;
+  const longestMs = formatMedian(rounds.map((round) => Math.round(round.longestMs)));
+  return `${formatRates(rounds.map(({ perSecond }) => perSecond))}<br>${longestMs} ms`;
 }
 
 const stores: Store[] = [{ ...(await startRaftkv()), connect: connectRaftkv }];
@@ -68,21 +73,23 @@ await startEtcd().then(
   (etcd) => stores.push({ ...etcd, connect: connectEtcd }),
   (error) => console.error(`Measuring without etcd: ${error.message}`),
 );
+await measureInTurns(stores, WARM_UP_ROUNDS, (store) =>
+  measure(store, Math.min(...CLIENT_COUNTS), lockWorkload(randomUUID())),
+);
 const printRow = (...cells: string[]) => console.log(`| ${cells.join(' | ')} |`);
-printRow('Operations per second (longest call in ms)', ...stores.map(({ name }) => name));
+printRow('Operations per second, and the longest call', ...stores.map(({ name }) => name));
 printRow('---', ...stores.map(() => '---:'));
 for (const [label, createWorkload] of Object.entries(WORKLOADS)) {
-  // This only warms the stores up.
-  for (const store of stores) await measure(store, Math.min(...CLIENT_COUNTS), createWorkload(randomUUID()));
   for (const clientCount of CLIENT_COUNTS) {
-    const results = stores.map((store) => ({ store, rounds: [] as Round[] }));
-    for (let round = 0; round < ROUNDS; round++)
-      for (const { store, rounds } of results)
-        rounds.push(await measure(store, clientCount, createWorkload(randomUUID())));
-    printRow(`${label}, ${clientCount} clients`, ...results.map(({ rounds }) => formatCell(rounds)));
+    const columns = await measureInTurns(stores, ROUNDS, (store) =>
+      measure(store, clientCount, createWorkload(randomUUID())),
+    );
+    printRow(`${label}, ${clientCount} clients`, ...columns.map(formatCell));
   }
 }
-console.log(`\n- Method: median of ${ROUNDS} rounds of ${ROUND_MS / 1000} s.\n- Hardware: ${describeMachine()}.`);
+console.log(
+  `\n- Method: median and range of ${ROUNDS} rounds of ${ROUND_MS / 1000} s.\n- Hardware: ${describeMachine()}.`,
+);
 console.log(`- Versions: ${stores.map(({ name, version }) => `${name} ${version}`).join(', ')}.`);
 // The servers would keep the event loop alive. Exiting stops them.
 process.exit();

@@ -11,7 +11,8 @@ import { parseArgs } from 'node:util';
 import { until } from '../../../test/support/cluster.ts';
 import { installPackages } from '../../../test/support/install-packages.ts';
 import { directory, freePorts, HOST, run, startServer } from '../compare/processes.ts';
-import { formatRates, formatReport, type Settings } from '../compare/report.ts';
+import { formatMedian, formatRates, formatReport, type Settings } from '../compare/report.ts';
+import { measureInTurns } from '../compare/rounds.ts';
 import { startRaftkv } from '../compare/systems.ts';
 import { cpuOf } from '../cpu-time.ts';
 
@@ -25,8 +26,10 @@ interface Site {
   viewCount: number;
 }
 
+type Round = Record<'perSecond' | 'cpuUs', number>;
+
 const { quick } = parseArgs({ args: process.argv.slice(3), options: { quick: { type: 'boolean' } } }).values;
-const settings: Settings = { rounds: quick ? 1 : 9, seconds: quick ? 0.05 : 2, valueBytes: 300 };
+const settings: Settings = { rounds: quick ? 1 : 6, seconds: quick ? 0.05 : 2, valueBytes: 300 };
 /** So many that concurrent views never share a session. */
 const VISITORS = quick ? 100 : 10_000;
 const CONCURRENCIES = [1, 64];
@@ -71,7 +74,7 @@ async function startRedisSites(): Promise<Site[]> {
   return [await startSite('Redis', version, { redisUrl: `redis://${HOST}:${port}`, modules })];
 }
 
-async function measure(site: Site, concurrency: number): Promise<{ perSecond: number; cpuUs: number }> {
+async function measure(site: Site, concurrency: number): Promise<Round> {
   const cpuUs = () => cpuOf(site.pid).userUs + cpuOf(site.pid).systemUs;
   const [startMs, startUs, startCount] = [performance.now(), cpuUs(), site.viewCount];
   const browse = async () => {
@@ -85,6 +88,11 @@ async function measure(site: Site, concurrency: number): Promise<{ perSecond: nu
   return { perSecond: (1000 * views) / (performance.now() - startMs), cpuUs: (cpuUs() - startUs) / views };
 }
 
+function formatCell(rounds: readonly Round[]): string {
+  const cpuUs = formatMedian(rounds.map((round) => round.cpuUs));
+  return `${formatRates(rounds.map(({ perSecond }) => perSecond))}<br>${cpuUs} µs`;
+}
+
 const { version, native } = await startRaftkv();
 const nodes = native.ports.map((port) => `${HOST}:${port}`);
 const sites = [
@@ -95,21 +103,9 @@ const sites = [
 const rows: string[][] = [];
 for (const concurrency of CONCURRENCIES) {
   console.error(`Measuring ${concurrency} at a time`);
-  const results = sites.map((site) => ({ site, rates: [] as number[], cpuUs: [] as number[] }));
-  for (const site of sites) await measure(site, concurrency);
-  // The sites take turns, so that a temporary slowdown of the machine affects them alike.
-  for (let round = 0; round < settings.rounds; round++) {
-    for (const { site, rates, cpuUs } of results) {
-      const result = await measure(site, concurrency);
-      rates.push(result.perSecond);
-      cpuUs.push(result.cpuUs);
-    }
-  }
-  rows.push([
-    `${concurrency} at a time`,
-    ...results.map((each) => `${formatRates(each.rates)} (${formatRates(each.cpuUs)})`),
-  ]);
+  const columns = await measureInTurns(sites, settings.rounds, (site) => measure(site, concurrency));
+  rows.push([`${concurrency} at a time`, ...columns.map(formatCell)]);
 }
-console.log(formatReport("Page views per second (the application's CPU time per view in µs)", sites, rows, settings));
+console.log(formatReport("Page views per second, and the application's CPU time per view", sites, rows, settings));
 // The servers would keep the event loop alive. Exiting stops them.
 process.exit();
