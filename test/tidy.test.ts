@@ -262,12 +262,19 @@ describe('tidy', () => {
     expect(readers, 'files that touch the protocol data of a slot').toEqual(['server/clients/pipeline.ts']);
   });
 
-  it('has no directory that docs/internals/architecture.md and src/README.md leave out', () => {
-    const pages = ['docs/internals/architecture.md', 'src/README.md'];
-    const lines = pages.flatMap((page) => readFileSync(join(root, page), 'utf8').split('\n'));
+  it('has the layers and the pure modules that docs/internals/architecture.md draws', () => {
+    const page = readFileSync(join(root, 'docs/internals/architecture.md'), 'utf8');
+    const drawn = [...page.matchAll(/"(?:(\d) )?<b>(\w+)\/</g)].map(([, layer, name]) => [name, Number(layer ?? -1)]);
+    expect(Object.fromEntries(drawn)).toEqual(LAYERS);
+    const pure = Object.keys(LAYERS).filter((name) => LAYERS[name] === 0 || PURE_MODULES.includes(name));
+    expect(/class (\S+) pure/.exec(page)?.[1]?.split(',').sort()).toEqual(pure.sort());
+  });
+
+  it('has no directory that the layers or src/README.md leave out', () => {
+    const lines = readFileSync(join(root, 'src/README.md'), 'utf8').split('\n');
     const isDescribed = (folder: string) => {
       const [top = '', subdirectory] = folder.split('/');
-      if (subdirectory === undefined) return lines.some((line) => line.includes(` | \`${top}/\` | `));
+      if (subdirectory === undefined) return top in LAYERS;
       return lines.some((line) => line.startsWith(`| \`${top}/\` |`) && line.includes(`\`${subdirectory}\``));
     };
     const folders = new Set(files.map(({ name }) => dirname(name)));
