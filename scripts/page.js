@@ -7,8 +7,8 @@ import { quoteFunctions } from './quoted-source.js';
 
 /**
  * Bundles each page into one HTML file with its script, styles and font, and a content security policy that allows
- * nothing else. With one file and no framework, the policy can name the script and styles by hash, and no asset is
- * missing if the node stops.
+ * nothing else. With one file, the policy can name the script and styles by hash, and no asset is missing if the node
+ * stops.
  */
 const SOURCE = 'src/page';
 const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
