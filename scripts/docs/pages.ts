@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { permissionsSchema } from '../../src/config/permissions-file.ts';
 import { buildOpenApiDocument } from '../../src/http/openapi.ts';
+import { drawBenchmarkChart } from './benchmark-chart.ts';
 import { cliSections } from './cli.ts';
 import { replaceSections } from './markdown.ts';
 import { renderMetricsPage } from './metrics.ts';
@@ -37,4 +38,8 @@ export const GENERATED_PAGES: readonly GeneratedPage[] = [
   withSections('docs/reference/cli.md', cliSections),
   withSections('docs/reference/configuration.md', settingsSections),
   { path: 'docs/reference/metrics.md', render: renderMetricsPage },
+  {
+    path: 'docs/images/benchmarks.svg',
+    render: () => drawBenchmarkChart(readFileSync(absolutePath('docs/reference/benchmarks.md'), 'utf8')),
+  },
 ];
