@@ -1,4 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { systemRandom } from '../../src/base/clock.ts';
 import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, SetOptions } from '../../src/client/api.ts';
 import { connectPatiently, serveStore } from '../support/client-port.ts';
@@ -18,7 +19,7 @@ async function newStore(level = highestSupportedLevel()) {
   advance(START_MS);
   const replica = new FakeReplica({ clock, level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const { port } = await serveStore({ itemBytesMax: ITEM_BYTES_MAX }, replica, { clock });
-  const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
+  const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] }, systemRandom, replica.realTimerClock);
   onTestFinished(() => client.close());
   /** In milliseconds from the start of the test. */
   const expiry = (key = 'k') => (replica.get(key)?.expiresAtMs ?? Number.NaN) - START_MS;

@@ -1,4 +1,5 @@
 import { onTestFinished } from 'vitest';
+import { systemRandom } from '../../src/base/clock.ts';
 import type { Client, UrlOptions } from '../../src/client/api.ts';
 import { internalsOf } from '../../src/client/wrappers.ts';
 import { connectPatiently, serveStore } from '../support/client-port.ts';
@@ -16,12 +17,8 @@ export async function newStore(options: FakeReplicaOptions = {}) {
   replica.proposals = proposals;
   const { port } = await serveStore({}, replica);
   const newClient = (clientOptions: UrlOptions = {}) => {
-    const client = connectPatiently({
-      nodes: [`127.0.0.1:${port}`],
-      timeoutMs: Infinity,
-      nodeTimeoutMs: Infinity,
-      ...clientOptions,
-    });
+    const patient = { nodes: [`127.0.0.1:${port}`], timeoutMs: Infinity, nodeTimeoutMs: Infinity };
+    const client = connectPatiently({ ...patient, ...clientOptions }, systemRandom, replica.realTimerClock);
     onTestFinished(() => void client.close());
     return client;
   };

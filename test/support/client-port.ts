@@ -17,7 +17,10 @@ export interface ServedStore {
   readonly replica: FakeReplica;
 }
 
-/** Starts a client port with its own store on a free port. It is closed after the test. */
+/**
+ * Starts a client port with its own store on a free port. It is closed after the test. The port reads the time of day
+ * from the store's clock: with two clocks, TTLs would depend on the date of the run.
+ */
 export async function serveStore(
   limits: Partial<ClientLimits> = {},
   replica = new FakeReplica(),
@@ -26,7 +29,7 @@ export async function serveStore(
   const server = await openClientPort({
     host: '127.0.0.1',
     port: 0,
-    clock: systemClock,
+    clock: replica.realTimerClock,
     logger: silentLogger,
     replica,
     version: '9.8.7',
@@ -53,8 +56,8 @@ export async function newClient(port: number): Promise<TextClient> {
  * Like `connect`, for a client that never takes a pause of the test's process for a slow node. It would then probe the
  * node on another connection, or fail over and repeat its requests.
  */
-export function connectPatiently(options: ConnectOptions, random = systemRandom): RaftkvClient {
-  return createClient({ nodeTimeoutMs: HOUR_MS, ...options }, systemClock, random, { probeDelayMs: HOUR_MS });
+export function connectPatiently(options: ConnectOptions, random = systemRandom, clock = systemClock): RaftkvClient {
+  return createClient({ nodeTimeoutMs: HOUR_MS, ...options }, clock, random, { probeDelayMs: HOUR_MS });
 }
 
 /** Connects the client library to its own store. Both are closed after the test. */

@@ -106,6 +106,12 @@ export class FakeReplica implements Replica {
     this.machine.raiseLevel(this.#options.level);
   }
 
+  /** The store's time of day on real timers, for the servers and clients in front of it. */
+  get realTimerClock(): Clock {
+    const { clock } = this.#options;
+    return clock === systemClock ? clock : { ...systemClock, wallMs: () => clock.wallMs() };
+  }
+
   get pendingWrites(): number {
     return this.#writers.length;
   }
