@@ -48,6 +48,7 @@ missing_tools() {
   command -v ip >/dev/null || missing+=(iproute2)
   command -v mkfs.xfs >/dev/null || missing+=(xfsprogs)
   command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
+  command -v faketime >/dev/null || missing+=(faketime)
   command -v jq >/dev/null || missing+=(jq)
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)

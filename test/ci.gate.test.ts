@@ -7,6 +7,7 @@ import { parse } from 'yaml';
 import { installPackages, npmEnvironment } from './support/install-packages.ts';
 
 const root = join(import.meta.dirname, '..');
+const hasFaketime = spawnSync('faketime', ['--version']).status === 0;
 let folder: string;
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-ci-'));
@@ -31,10 +32,14 @@ describe('.ci/run', () => {
       fi; ${REPORT}`,
   };
 
-  beforeEach(() => {
-    for (const name of REAL_PROGRAMS)
+  const YEAR_MS = 365 * 86_400_000;
+
+  function linkPrograms(...names: string[]) {
+    for (const name of names)
       symlinkSync(execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim(), join(folder, name));
-  });
+  }
+
+  beforeEach(() => linkPrograms(...REAL_PROGRAMS));
 
   /** Runs the script with nothing but stubs and a few utilities in its PATH, so most tools are missing. */
   function runStrictly(stubs: Partial<typeof STUBS>, argv: readonly string[], variables = {}) {
@@ -133,6 +138,21 @@ describe('.ci/run', () => {
     expect(shards).toEqual(Array.from({ length: shards.length || 1 }, (_, i) => `${i + 1}/${shards.length}`));
     for (const major of [20, 22, 26]) expect(stdout).toMatch(new RegExp(`^process tests +v${major}`, 'm'));
     expect(status).toBe(0);
+  });
+
+  it.runIf(hasFaketime)('runs `npm test` once with the clock twelve years ahead, only with --full', () => {
+    linkPrograms('date', 'env', 'faketime');
+    const npm = `${STUBS.npm}; [ "$1" != test ] || echo "the time is $(date +%s)"`;
+    const yearsAhead = (...argv: string[]) =>
+      [...run({ npm }, ...argv).stdout.matchAll(/^the time is (\d+)$/gm)].map(([, seconds]) =>
+        Math.abs(Math.round((Number(seconds) * 1000 - Date.now()) / YEAR_MS)),
+      );
+    expect(yearsAhead('--full', 'short').filter((years) => years > 0)).toEqual([12]);
+    expect(yearsAhead()).toEqual([0, 0]);
+  });
+
+  it('lists the run in the future as skipped if faketime is missing', () => {
+    expect(run({}, '--full', 'short').stdout).toContain('twelve years ahead [no faketime on this machine]');
   });
 
   it("runs all of --full in the nightly workflow's parts", () => {
