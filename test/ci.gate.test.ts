@@ -32,7 +32,7 @@ describe('.ci/run', () => {
       fi; ${REPORT}`,
   };
 
-  const YEAR_MS = 365 * 86_400_000;
+  const YEAR_SECONDS = 365 * 86_400;
 
   function linkPrograms(...names: string[]) {
     for (const name of names)
@@ -143,9 +143,10 @@ describe('.ci/run', () => {
   it.runIf(hasFaketime)('runs `npm test` once with the clock twelve years ahead, only with --full', () => {
     linkPrograms('date', 'env', 'faketime');
     const npm = `${STUBS.npm}; [ "$1" != test ] || echo "the time is $(date +%s)"`;
+    const nowSeconds = Number(execFileSync(join(folder, 'date'), ['+%s'], { env: {} }));
     const yearsAhead = (...argv: string[]) =>
       [...run({ npm }, ...argv).stdout.matchAll(/^the time is (\d+)$/gm)].map(([, seconds]) =>
-        Math.abs(Math.round((Number(seconds) * 1000 - Date.now()) / YEAR_MS)),
+        Math.round((Number(seconds) - nowSeconds) / YEAR_SECONDS),
       );
     expect(yearsAhead('--full', 'short').filter((years) => years > 0)).toEqual([12]);
     expect(yearsAhead()).toEqual([0, 0]);
