@@ -22,6 +22,8 @@ export interface Platform {
    * opened even after the directory has been renamed or replaced.
    */
   readonly hasDescriptorPaths: boolean;
+  /** Whether a Unix socket can have a name that is not in the file system. */
+  readonly hasAbstractSockets: boolean;
   /** Errors that may only mean that another process has a file open for a moment. */
   readonly busyFileErrors: readonly string[];
   /** Whether a file's mode controls who can read it. On Windows, files inherit their directory's ACL instead. */
@@ -54,6 +56,7 @@ const UNIX: Platform = {
   processInfoSource: 'nothing',
   openFilesLimitSource: 'shell',
   hasDescriptorPaths: false,
+  hasAbstractSockets: false,
   busyFileErrors: [],
   hasFileModes: true,
   canSendSignals: true,
@@ -71,6 +74,7 @@ const LINUX: Platform = {
   processInfoSource: 'proc',
   openFilesLimitSource: 'proc',
   hasDescriptorPaths: true,
+  hasAbstractSockets: true,
   backlogFactor: 1,
 };
 const MACOS: Platform = { ...UNIX, processInfoSource: 'sysctl' };
@@ -82,6 +86,7 @@ const WINDOWS: Platform = {
   processInfoSource: 'markers',
   openFilesLimitSource: 'nothing',
   hasDescriptorPaths: false,
+  hasAbstractSockets: false,
   // A deleted file may stay in its directory until it is closed, hence ENOTEMPTY.
   busyFileErrors: ['EPERM', 'EBUSY', 'ENOTEMPTY'],
   hasFileModes: false,

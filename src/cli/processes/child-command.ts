@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { constants } from 'node:os';
@@ -149,12 +149,13 @@ export class ChildCommand {
 
   async #spawnAndWait(): Promise<number> {
     try {
-      const child = spawnCommand(this.#spec, this.#initialIdentity.id, this.#marks, this.#expectsHangups);
+      const child = this.#marks.passOn([this.#spec.input, 'inherit', 'inherit'], (stdio) =>
+        spawnCommand(this.#spec, this.#initialIdentity.id, stdio, this.#expectsHangups),
+      );
       const { pid } = child;
       if (pid !== undefined) {
         const known = [[pid, findProcess(pid)?.startedAt ?? null] as const];
         this.#main = child;
-        this.#marks.onSpawned(child);
         this.#tree = new ProcessTree({ ...this.#initialIdentity, rootPid: pid, known }, this.#method);
         this.#trackMembers(TRACKING_INTERVAL_MS_MIN);
       }
@@ -168,9 +169,9 @@ export class ChildCommand {
 }
 
 function spawnCommand(
-  { argv, environment, input }: CommandSpec,
+  { argv, environment }: CommandSpec,
   treeId: string,
-  marks: ProcessMarks,
+  stdio: StdioOptions,
   expectsHangups: boolean,
 ): ChildProcess {
   // A shell cannot trap a signal that was ignored at its start. A session of its own protects it from a logout too.
@@ -179,12 +180,16 @@ function spawnCommand(
   const [program = '', ...args] = terminal === 'detached' ? ['nohup', ...argv] : argv;
   const treeIds = `${process.env[TREE_VARIABLE] ?? ''} ${treeId}`.trim();
   return spawn(program, args, {
-    stdio: marks.addTo([input, 'inherit', 'inherit']),
+    stdio,
     env: { ...process.env, ...environment, [TREE_VARIABLE]: treeIds },
     // With a terminal, the command stays in this process group, where /dev/tty and job control work.
     detached: terminal === 'none' && thisPlatform.canSendSignals,
   });
 }
+
+/** Windows finds only .exe and .com files, and Node.js refuses to start a batch file, such as npm.cmd. */
+const WINDOWS_REMEDY =
+  'Check its path and PATH. For a batch file such as npm, or for shell syntax, use: "--" cmd /c COMMAND';
 
 const START_REMEDIES: Readonly<Record<string, string>> = {
   ENOENT: "Check its path, its #! line and PATH. For shell syntax, use: -- sh -c '…'",
@@ -196,10 +201,11 @@ const START_REMEDIES: Readonly<Record<string, string>> = {
 function notStartedError(program: string | undefined, cause: unknown): CommandError {
   const code = systemErrorCode(cause);
   const isMissing = code === 'ENOENT';
+  const posixRemedy = START_REMEDIES[code] ?? 'Check that it is an executable file (chmod +x).';
   return new CommandError(
     'COMMAND_NOT_STARTED',
     `the command ${previewValue(program)} ${isMissing ? 'was not found' : `cannot be run (${code})`}`,
-    START_REMEDIES[code] ?? 'Check that it is an executable file (chmod +x).',
+    thisPlatform.shell === 'posix' ? posixRemedy : WINDOWS_REMEDY,
     isMissing ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE,
   );
 }

@@ -1,11 +1,13 @@
 import type { ChildProcess, StdioOptions } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { connect, createServer, type Socket } from 'node:net';
 import { thisPlatform } from '../../base/platform.ts';
 import { TemporaryFile } from '../../base/temporary-files.ts';
 import { readDescriptorTarget } from './process-table.ts';
 
 /**
- * Two descriptors that a command and its descendants inherit. They outlast a changed title, which overwrites the
- * environment. A file shows which processes have it, and a socket shows whether any does, even if it is hidden.
+ * Two descriptors that a command and its descendants inherit on Linux. They outlast a changed title, which overwrites
+ * the environment. A file shows which processes have it, and a socket shows whether any does, even if it is hidden.
  */
 
 /** Far above the descriptors that scripts choose, and those that Node.js closes for its children. */
@@ -18,18 +20,19 @@ export class ProcessMarks {
   readonly #file = thisPlatform.hasDescriptorPaths ? createFile() : null;
   /** How the process table shows the file. Undefined if there is none. */
   readonly target = this.#file ? readDescriptorTarget('self', this.#file.descriptor()) || undefined : undefined;
-  #socket: ChildProcess['stdio'][number];
+  #socket: Socket | undefined;
 
-  /** Returns the `stdio` option for a command that has these standard streams. */
-  addTo(standardStreams: Stdio): Stdio {
-    if (!thisPlatform.canSendSignals) return standardStreams;
-    const stdio = Array.from({ length: SOCKET_MARK_DESCRIPTOR }, (_, fd) => standardStreams[fd] ?? 'ignore');
-    stdio[FILE_MARK_DESCRIPTOR] = this.#file?.descriptor() ?? 'ignore';
-    return [...stdio, 'pipe'];
-  }
-
-  onSpawned(child: ChildProcess): void {
-    this.#socket = child.stdio.at(SOCKET_MARK_DESCRIPTOR)?.on('error', () => {});
+  /** Calls `spawn` with the `stdio` option for a command that has these standard streams, and the marks. */
+  passOn(standardStreams: Stdio, spawn: (stdio: Stdio) => ChildProcess): ChildProcess {
+    const stdio = [...standardStreams];
+    const socket = thisPlatform.hasAbstractSockets ? connectToSelf((end) => (this.#socket = end)) : null;
+    if (this.#file) stdio[FILE_MARK_DESCRIPTOR] = this.#file.descriptor();
+    if (socket) stdio[SOCKET_MARK_DESCRIPTOR] = socket;
+    try {
+      return spawn(Array.from(stdio, (each) => each ?? 'ignore'));
+    } finally {
+      socket?.destroy();
+    }
   }
 
   /** Resolves to whether a process still has the marks after `msMax`. */
@@ -59,4 +62,20 @@ function createFile(): TemporaryFile | null {
   } catch {
     return null;
   }
+}
+
+/**
+ * Creates a pair of connected sockets, and returns one end at once, or null if a sandbox forbids them. A `'pipe'` in
+ * `stdio` is no alternative: wherever libuv uses `posix_spawn`, it aborts this process if a new pipe has to move to a
+ * higher descriptor.
+ */
+function connectToSelf(onOtherEnd: (end: Socket) => void): Socket | null {
+  const ignore = () => {};
+  const path = `\0raftkv-${randomUUID()}`;
+  const server = createServer((end) => {
+    server.close();
+    onOtherEnd(end.on('error', ignore).unref().resume());
+  });
+  server.on('error', ignore).listen({ path, exclusive: true }).unref();
+  return server.listening ? connect(path).on('error', ignore) : null;
 }

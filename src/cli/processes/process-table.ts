@@ -98,7 +98,8 @@ export function listWithPs(): ProcessEntry[] {
     env: { LC_ALL: 'C', TZ: 'UTC' },
     maxBuffer: PS_OUTPUT_BYTES_MAX,
   });
-  const rows = [...(stdout ?? '').matchAll(/^ *(\d+) +(\d+) +(\d+) +([^Z ]\S*) +(.+?:\d\d \d{4}) (.*)$/gm)];
+  // macOS pads the start time with spaces.
+  const rows = [...(stdout ?? '').matchAll(/^ *(\d+) +(\d+) +(\d+) +([^Z ]\S*) +(.+?:\d\d \d{4}) +(.*)$/gm)];
   return rows.map(([, pid, parent, group, state = '', start, command = '']) => ({
     pid: Number(pid),
     name: basename(command.split(' ')[0] ?? ''),
