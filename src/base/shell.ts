@@ -8,7 +8,8 @@ export function shellQuote(text: string): string {
 
 /** Uses double quotes, which cmd.exe also understands. PowerShell treats typographic quotes like straight ones. */
 export function powerShellQuote(text: string): string {
-  if (/^[\w+=:./-]+$/.test(text)) return text;
+  // PowerShell would remove a bare `--`.
+  if (/^[\w+=:./-]+$/.test(text) && text !== '--') return text;
   const escaped = text
     .replaceAll('"', '""')
     .replace(/[`$“”„]/g, '`$&')

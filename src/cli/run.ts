@@ -10,6 +10,7 @@ import { suggestCommandFor } from './help/suggestions.ts';
 import { Command, printWarning } from './terminal/command.ts';
 import { type Invocation, setProcessInvocation } from './terminal/invocation.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError, UsageError } from './terminal/output.ts';
+import { requireSeparator, separatorNotes } from './terminal/separator.ts';
 import { watchLauncher } from './terminal/signals.ts';
 
 /** Sets up the root command, runs a command line, and maps errors to exit codes. */
@@ -55,6 +56,7 @@ export async function runCommandLine(
     const equivalent = suggestCommandFor(name);
     if (equivalent !== undefined)
       program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
+    requireSeparator(program, args);
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
@@ -114,7 +116,11 @@ function describeValueWithDash(error: unknown, args: readonly string[]): string[
   const isMisread =
     code === 'commander.unknownOption' || (code === 'CONFIG_NOT_FOUND' && args.some((arg) => /^-c./.test(arg)));
   if (args[0] !== 'cli' || !isMisread) return [];
-  return ['Note: put -- before a key or value that starts with a dash, or pass the value with --file.'];
+  if (args.some((arg) => /^--pattern(=|$)/.test(arg))) return ['Note: to search for keys, use --match.'];
+  return [
+    'Note: put -- before a key or value that starts with a dash, or pass the value with --file.',
+    ...separatorNotes(),
+  ];
 }
 
 /** The remedies of these errors assume a configuration file, or the options of the library. */

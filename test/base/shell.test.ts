@@ -4,6 +4,7 @@ import { powerShellQuote } from '../../src/base/shell.ts';
 it.each([
   ['config:flags', 'config:flags'],
   ['C:\\My Data\\cluster.json', '"C:\\My Data\\cluster.json"'],
+  ['--', '"--"'],
   ['@a,b', '"@a,b"'],
   ['$(date)`', '"`$(date)``"'],
   ['a"&b”', '"a""&b`”"'],

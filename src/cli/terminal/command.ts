@@ -8,8 +8,7 @@ import {
 } from 'commander';
 import { previewValue } from '../../base/errors.ts';
 import { normalizePath, unquote } from '../../base/user-input.ts';
-import type { Invocation } from './invocation.ts';
-import { printError, UsageError } from './output.ts';
+import { printError } from './output.ts';
 
 /** Matches the argument names and option placeholders that denote a file or directory. */
 export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
@@ -106,18 +105,6 @@ export function describeRepeat(flag: string, earlier: string, later: string): st
   // A URL may contain a password.
   if (flag === '--url') return `${flag} takes one value, but got several`;
   return `${flag} takes one value, but got ${previewValue(earlier)} and ${previewValue(later)}`;
-}
-
-/**
- * Returns the command to run from the last operands. It must follow `--`, or its options could have been parsed as
- * raftkv's. A key that starts with a dash needs a `--` of its own, and then the second one is among the operands.
- * @throws UsageError
- */
-export function splitOffCommand(operands: readonly string[], usage: string, invocation: Invocation): readonly string[] {
-  const followsSeparator = operands.length === invocation.literalArgumentCount;
-  const argv = followsSeparator ? operands : operands[0] === '--' ? operands.slice(1) : [];
-  if (!argv[0]) throw new UsageError(`usage: ${usage}`);
-  return argv;
 }
 
 /** @throws InvalidArgumentError if the path is blank, as when a script's variable is not set */

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
-import { printWarning, splitOffCommand } from '../../terminal/command.ts';
+import { printWarning } from '../../terminal/command.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -13,6 +13,7 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
+import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
 import type { PrefixDeletion } from './delete-prefix.ts';
 import type { Ask, ShellContext } from './shell.ts';
@@ -85,7 +86,7 @@ function printErrorAsJson(error: unknown): void {
 
 async function followWithCommand(words: readonly string[], options: CliOptions): Promise<number> {
   const [name = '', prefix = '', ...rest] = words;
-  const argv = splitOffCommand(rest, 'follow [--exact] <prefix> -- <command> [<argument>...]', options.invocation);
+  const argv = splitOffCommand(rest, 'follow', options.invocation);
   const { runOnChanges } = await import('./follow-command.ts');
   checkRequest(await buildRequest([name, prefix], options));
   const target = await loadClientTarget(options);

@@ -5,8 +5,9 @@ import { checkKey } from '../../../client/arguments.ts';
 import type { Lock } from '../../../coordination/main.ts';
 import { loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
-import { printWarning, splitOffCommand } from '../../terminal/command.ts';
+import { printWarning } from '../../terminal/command.ts';
 import { UsageError } from '../../terminal/output.ts';
+import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
 import { acquire } from './acquire.ts';
 import type { LeaseGuard } from './lease-guard.ts';
@@ -34,7 +35,7 @@ const RELEASE_MS_MAX = 5_000;
 
 /** Returns the command's exit code. @throws UsageError; CommandError; RaftkvError LOCK_LOST, NOT_DONE and others */
 export async function lockCommand(key: string, rest: readonly string[], options: LockCommandOptions): Promise<number> {
-  const argv = splitOffCommand(rest, 'raftkv lock [options] <key> -- <command> [<argument>...]', options.invocation);
+  const argv = splitOffCommand(rest, 'lock', options.invocation);
   requireValidKey(key);
   const target = await loadClientTarget(options);
   if (process.env['RAFTKV_LOCK_KEY'] === key)
