@@ -5,14 +5,17 @@ import { delimiter, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import type { Command } from 'commander';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { shellQuote } from '../../src/base/shell.ts';
 import { createProgram } from '../../src/cli/program.ts';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { until } from '../support/cluster.ts';
 import { HAS_TERMINAL, type Program, startInTerminal, startPiped } from '../support/terminal.ts';
+import { installWithYarn } from '../support/yarn.ts';
 
 /**
- * Runs every command from the installed tarball, in a terminal and piped, on a cluster with TLS and passwords. Bundling
- * changes how modules load, and many commands branch on the terminal, so tests of the source cannot replace this one.
+ * Runs every command from the installed tarball, in a terminal, piped and under Yarn, on a cluster with TLS and
+ * passwords. Bundling changes how modules load, many commands branch on the terminal, and Yarn replaces much of
+ * `node:fs`, so tests of the source cannot replace this one.
  */
 
 const root = resolve(import.meta.dirname, '../..');
@@ -24,11 +27,14 @@ const PORTS_PER_NODE = 3;
 class Session {
   readonly isTerminal: boolean;
   readonly #folder: string;
+  readonly #binFolder: string;
   readonly #ports: PortBlock;
   readonly #programs = new Map<Program, string>();
 
-  constructor(isTerminal: boolean, ports: PortBlock) {
+  /** @param binFolder has the `raftkv` to run */
+  constructor(isTerminal: boolean, ports: PortBlock, binFolder: string) {
     this.isTerminal = isTerminal;
+    this.#binFolder = binFolder;
     this.#folder = mkdtempSync(join(project, 'session-'));
     this.#ports = ports;
   }
@@ -57,7 +63,7 @@ class Session {
   }
 
   start(line: string): Program {
-    const PATH = [this.#folder, join(project, 'node_modules/.bin'), process.env['PATH']].join(delimiter);
+    const PATH = [this.#folder, this.#binFolder, process.env['PATH']].join(delimiter);
     const options = { cwd: this.#folder, env: { PATH, XDG_STATE_HOME: this.#folder } };
     const program = (this.isTerminal ? startInTerminal : startPiped)(line.split(' '), options);
     this.#programs.set(program, line);
@@ -130,7 +136,10 @@ const COMMANDS: Steps = {
     await session.run('raftkv init --production --hosts db-1,db-2,db-3', /Created production/);
     await session.run('raftkv bundle --add db-4 --config production/cluster.json', /db-4 is node 4/);
   },
-  certs: (session) => session.run('raftkv certs --config all.json', /Created 9 certificates/),
+  async certs(session) {
+    await session.run('raftkv certs --config all.json', /Created 9 certificates/);
+    await session.run('raftkv certs --config all.json --renew', /Renewed /);
+  },
   'permissions check': (session) => session.run('raftkv permissions check ops', /admin: +full/),
   spawn: (session) => session.spawn('raftkv spawn'),
   'archive run': (session) => session.logs(session.start(ARCHIVER), /archiving the log/),
@@ -302,23 +311,44 @@ it('has a step for every command', () => {
   expect(Object.keys(COMMANDS).sort()).toEqual(commandNames(createProgram()).sort());
 });
 
+/** Runs each step as a test, in the session that `open` returns. It returns null if this machine cannot have one. */
+function runSteps(open: (ports: PortBlock) => Promise<Session | null>, scripts: Steps): void {
+  let session: Session | null;
+  let ports: PortBlock;
+  beforeAll(async () => {
+    ports = await reservePorts(NODE_COUNT * PORTS_PER_NODE);
+    session = await open(ports);
+  });
+  afterAll(() => (session ? session.close() : ports.release()));
+
+  let hasFailed = false;
+  beforeEach(({ skip, onTestFailed }) => {
+    skip(session === null, 'npm could not install the package manager');
+    skip(hasFailed, 'an earlier step failed');
+    onTestFailed(() => {
+      hasFailed = true;
+    });
+  });
+
+  it.each(Object.entries(COMMANDS))('raftkv %s works', async (_, step) => void (session && (await step(session))));
+  it.each(Object.entries(scripts))('npm run %s works', async (_, step) => void (session && (await step(session))));
+}
+
 for (const isTerminal of [true, false]) {
   describe.skipIf(isTerminal && !HAS_TERMINAL)(isTerminal ? 'in a terminal' : 'piped', () => {
-    let session: Session;
-    beforeAll(async () => {
-      session = new Session(isTerminal, await reservePorts(NODE_COUNT * PORTS_PER_NODE));
-    });
-    afterAll(() => session.close());
-
-    let hasFailed = false;
-    beforeEach(({ skip, onTestFailed }) => {
-      skip(hasFailed, 'an earlier step failed');
-      onTestFailed(() => {
-        hasFailed = true;
-      });
-    });
-
-    it.each(Object.entries(COMMANDS))('raftkv %s works', async (_, step) => void (await step(session)));
-    it.each(Object.entries(SCRIPTS))('npm run %s works', async (_, step) => void (await step(session)));
+    runSteps(async (ports) => new Session(isTerminal, ports, join(project, 'node_modules/.bin')), SCRIPTS);
   });
 }
+
+describe("under Yarn's Plug'n'Play", () => {
+  runSteps(async (ports) => {
+    const folder = mkdtempSync(join(project, 'yarn-'));
+    const yarn = await installWithYarn(folder);
+    if (yarn === null) return null;
+    // This starts the command as `yarn raftkv` does, but without a process in between that would get the signals.
+    const [nodeOptions, script] = [await yarn('node', '-p', 'process.env.NODE_OPTIONS'), await yarn('bin', 'raftkv')];
+    const command = `NODE_OPTIONS=${shellQuote(nodeOptions.trim())} exec node ${shellQuote(script.trim())} "$@"`;
+    writeFileSync(join(folder, 'raftkv'), `#!/bin/sh\n${command}\n`, { mode: 0o700 });
+    return new Session(false, ports, folder);
+  }, {});
+});

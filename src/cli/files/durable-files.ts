@@ -5,7 +5,7 @@ import { retryWhileBusy } from '../../base/busy-files.ts';
 import { systemErrorCode } from '../../base/file-errors.ts';
 import { thisPlatform } from '../../base/platform.ts';
 import { printable } from '../../base/printable.ts';
-import { fileDisk } from '../../storage/disk/disk.ts';
+import { fileDisk, syncHandle } from '../../storage/disk/disk.ts';
 import { printError } from '../terminal/output.ts';
 
 /**
@@ -112,7 +112,7 @@ async function stage({ path, content, mode }: FileToWrite, before?: Stats): Prom
       await file.chmod(before.mode);
     }
     await file.writeFile(content);
-    await file.sync();
+    await syncHandle(file);
   } finally {
     await file.close();
   }

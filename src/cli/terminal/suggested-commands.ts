@@ -11,7 +11,7 @@ const WITH_CONFIG =
   'bench|bundle|certs|changes|check|cli|copy|export|import|lock|recover|slowlog|spawn|status|top|undo|usage';
 const WITHOUT_CONFIG = 'completion|init|log|man|snapshot inspect|--help|--version';
 const COMMAND = new RegExp(
-  `(?<=^|[\\s\`("])(?<!npx )raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,
+  `(?<=^|[\\s\`("])(?<!npx |yarn )raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,
   'g',
 );
 
@@ -24,6 +24,8 @@ export function withRunnableCommands(text: string, invocation = processInvocatio
 }
 
 function findProgram(): string {
+  // With Plug'n'Play, the command exists only in the environment that Yarn sets up.
+  if (process.versions['pnp'] !== undefined) return 'yarn raftkv';
   // npm adds node_modules/.bin to the PATH of this process, but the user's shell does not have it.
   const path = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => !folder.includes('node_modules'));
   if (path.some((folder) => existsSync(join(folder, 'raftkv')))) return 'raftkv';

@@ -170,12 +170,17 @@ export function createFileDisk(platform: Platform): Disk {
     async syncDirectory(path) {
       try {
         const handle = await fs.promises.open(path, directorySyncFlags);
-        await handle.sync().finally(() => handle.close());
+        await syncHandle(handle).finally(() => handle.close());
       } catch (error) {
         if (!unsyncableDirectoryErrors.includes(systemErrorCode(error))) throw error;
       }
     },
   };
+}
+
+/** Does what `handle.sync()` does. Yarn's Plug'n'Play replaces `FileHandle` with a class in which that throws. */
+export function syncHandle(handle: fs.promises.FileHandle): Promise<void> {
+  return promisify(fs.fsync)(handle.fd);
 }
 
 async function isDirectory(path: string): Promise<boolean> {

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { createProgram } from '../../../src/cli/program.ts';
 import type { Command } from '../../../src/cli/terminal/command.ts';
 import { withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
@@ -44,6 +44,12 @@ it.each([
   'Start raftkv 0.5.0',
   '/var/lib/raftkv changes',
 ])('leaves "%s" unchanged', (text) => expect(withRunnableCommands(text)).toBe(text));
+
+it("suggests Yarn under Plug'n'Play, where the command is on the PATH only for this process", () => {
+  Object.defineProperty(process.versions, 'pnp', { value: '3', configurable: true });
+  onTestFinished(() => void Reflect.deleteProperty(process.versions, 'pnp'));
+  expect(withRunnableCommands('Run `raftkv status`.', {})).toBe('Run `yarn raftkv status`.');
+});
 
 it('leaves JSON unchanged', () => {
   expect(withRunnableCommands('{"rerun":"raftkv undo"}', { isJson: true })).toBe('{"rerun":"raftkv undo"}');
