@@ -1,11 +1,20 @@
 #!/usr/bin/env node
+const { exitAsUnsupported, isSupported } = require('./node-version.js');
+
+const [, , command] = process.argv;
+if (!isSupported) {
+  // Most of `raftkv cli` works from Node.js 18.14 on, so it is refused only when it needs the missing function.
+  // biome-ignore lint/style/useNodejsImportProtocol: Node.js 12 does not know the prefix.
+  if (command === 'cli' && require('buffer').isUtf8) process.getBuiltinModule = exitAsUnsupported;
+  else exitAsUnsupported();
+}
+
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');
 const { pathToFileURL } = require('node:url');
 
 // Without a listener, SIGUSR1 opens the Node.js debugger to every local user, so install one before anything loads.
 process.on('SIGUSR1', () => {});
-const [, , command] = process.argv;
 const hasOwnBundle = command === 'node' || command === 'cli';
 const program = join(__dirname, '../dist', hasOwnBundle ? `${command}-main.cjs` : 'main.js');
 if (!existsSync(program)) {

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, sep } from 'node:path';
+import nodeVersion from '../bin/node-version.js';
 
 /**
  * Builds `dist/` unless it is up to date. Running nodes may load files from it lazily during the build, so each file is
@@ -20,6 +21,7 @@ const STEPS = [
   ['scripts/prune-types.js', `${NEW}/types`],
 ];
 const SOURCES = [
+  'bin',
   'src',
   'scripts',
   // The lessons replay these files.
@@ -41,6 +43,9 @@ const ENTRIES = [
   'library.cjs',
 ];
 
+// Old versions must get this far, so this file avoids newer syntax, such as `??`.
+if (!nodeVersion.isSupported) nodeVersion.exitAsUnsupported();
+
 const isClean = process.argv.includes('--clean');
 const commit = readCommit();
 const source = `${commit} ${hashOf(SOURCES)}`;
@@ -55,7 +60,7 @@ function buildAll() {
       stdio: 'inherit',
       env: { ...process.env, RAFTKV_COMMIT: commit },
     });
-    if (status !== 0) process.exit(status ?? 1);
+    if (status !== 0) process.exit(status || 1);
   }
   const isEntry = (file) => ENTRIES.includes(file) || file.startsWith('adapters/');
   const files = filesIn(NEW).sort((one, other) => Number(isEntry(one)) - Number(isEntry(other)));

@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
+import nodeVersion from '../bin/node-version.js';
 import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
 import { buildDataPage, buildLessons, buildPage } from './page.js';
 
@@ -54,6 +55,9 @@ function escapeNonAscii(file) {
   writeFileSync(file, readFileSync(file, 'utf8').replace(/[\u0080-\uffff]/g, toEscape));
 }
 
+/** For applications, which load the library without the command's check. Any chunk may be the first to run. */
+const CHECK_NODE_VERSION = `if (!process.getBuiltinModule) throw new Error(\`raftkv cannot run on Node.js \${process.versions.node}. ${nodeVersion.REQUIREMENT}\`);`;
+
 const options = {
   outdir: OUT,
   bundle: true,
@@ -67,7 +71,7 @@ const options = {
   // Bundled CommonJS packages load built-in modules with it, so any base path will do. `import.meta.url` would be
   // undefined after an application has bundled these files as CommonJS. Without /proc, `process.execPath`
   // can be relative.
-  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire('/');" },
+  banner: { js: `${CHECK_NODE_VERSION}\nconst require = process.getBuiltinModule('node:module').createRequire('/');` },
   metafile: true,
   // For debuggers and `npm run profile` in a clone. The package has no `src`, so package.json leaves the maps out.
   sourcemap: 'linked',

@@ -59,7 +59,7 @@ install_package() {
 }
 
 if [ -f raftkv.tgz ]; then
-  command -v npm >/dev/null || fail 'npm is missing: install Node.js 20.19 or later for all users'
+  command -v npm >/dev/null || fail 'npm is missing: install a current Node.js for all users'
   install_package
 fi
 ! command -v npm >/dev/null || PATH=$PATH:$(npm prefix --global)/bin
