@@ -28,7 +28,7 @@ export interface ReportedNodeState {
   /** The leader's node id, or 0 if the node knows of no leader. */
   readonly leader: number;
   readonly term: number;
-  /** The cluster's voters when the node began to serve. */
+  /** The cluster's voters when the node opened its ports or began to serve, whichever was later. */
   readonly voters: readonly number[];
   readonly fatal: FatalMessage | null;
 }
@@ -43,7 +43,12 @@ export function applyNodeMessage(state: ReportedNodeState, message: unknown): Re
   if (!isNodeMessage(message)) return state;
   switch (message.kind) {
     case 'listening':
-      return { ...state, isListening: true, skipsHttpPort: message.skipsHttpPort === true };
+      return {
+        ...state,
+        isListening: true,
+        skipsHttpPort: message.skipsHttpPort === true,
+        voters: message.voters ?? [],
+      };
     case 'serving':
       return { ...state, isServing: true, voters: message.voters ?? [] };
     case 'removed':

@@ -132,7 +132,8 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   closers.push(async () => secretsWatcher.stop());
   assembly.stalls.start();
   closers.push(async () => assembly.stalls.stop());
-  context.onEvent({ kind: 'listening', skipsHttpPort: node.httpPort !== undefined && clients.httpPort === null });
+  const skipsHttpPort = node.httpPort !== undefined && clients.httpPort === null;
+  context.onEvent({ kind: 'listening', skipsHttpPort, voters: replica.status().voters });
   return {
     reload: () => void secretsWatcher.reload(),
     async stop() {

@@ -9,7 +9,7 @@ import type { Config } from '../config/schema.ts';
 
 export type NodeEvent =
   /** All ports are open, except for an optional HTTP port that was taken. */
-  | { readonly kind: 'listening'; readonly skipsHttpPort?: boolean }
+  | { readonly kind: 'listening'; readonly skipsHttpPort?: boolean; readonly voters?: readonly number[] }
   /** The leader known to this node has changed. `leader` is 0 if none is known. */
   | { readonly kind: 'leaderChanged'; readonly leader: number; readonly term: number }
   /** The node can serve requests: it has applied the log up to a commit index confirmed since it started. */

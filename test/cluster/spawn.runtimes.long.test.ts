@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -27,15 +27,15 @@ interface Serving {
   readonly nodes: readonly { readonly clientPort: number; readonly httpPort: number }[];
 }
 
-/** Resolves when the cluster serves. */
-async function start(): Promise<Serving> {
-  const child = spawn(process.execPath, [BIN, 'spawn'], { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
+/** Resolves when the cluster serves, or at another `last` message. */
+async function start(args: readonly string[] = [], last = /^the cluster is serving$/): Promise<Serving> {
+  const child = spawn(process.execPath, [BIN, 'spawn', ...args], { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
   children.add(child);
   const messages: string[] = [];
   for await (const line of createInterface({ input: child.stdout })) {
     const { msg, nodes } = JSON.parse(line);
     messages.push(msg);
-    if (msg !== 'the cluster is serving') continue;
+    if (!last.test(msg)) continue;
     child.stdout.resume();
     return { child, messages, nodes };
   }
@@ -73,4 +73,25 @@ describe('raftkv spawn in an empty directory', () => {
     expect(await reader.get('kept')).toBe('yes');
     reader.destroy();
   });
+});
+
+it('says why it waits after the configuration is cut to one node, and both of its remedies work', async () => {
+  const first = await start();
+  await expect.poll(status).toBe(0);
+  await stop(first.child);
+  const file = join(folder, 'raftkv-data/cluster.json');
+  const whole = readFileSync(file, 'utf8');
+  const config = JSON.parse(whole);
+  writeFileSync(file, JSON.stringify({ ...config, nodes: config.nodes.slice(0, 1) }));
+
+  const waiting = await start([], /^waiting for a majority/);
+  expect(waiting.messages.at(-1)).toMatch(
+    /counts nodes 2 and 3, which the configuration does not list\. List them again/,
+  );
+  await stop(waiting.child);
+
+  const [, args = ''] = /`raftkv spawn (.*)`/.exec(waiting.messages.at(-1) ?? '') ?? [];
+  await stop((await start(args.split(' '))).child);
+  writeFileSync(file, whole);
+  expect((await start()).nodes).toHaveLength(3);
 });

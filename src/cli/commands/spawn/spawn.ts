@@ -20,6 +20,8 @@ import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
 import {
   dataPageAddress,
   describeCluster,
+  describeUnlistedMajority,
+  freshStartCommand,
   pageAddress,
   type SpawnedCluster,
   unlistedVotersText,
@@ -84,6 +86,11 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       else logger.info(servingFields(config, view), 'the cluster is serving');
       if (!onTerminal && view.unlistedVoters.length > 0)
         logger.warn({}, `${unlistedVotersText(view.unlistedVoters)} List them, or run \`raftkv member remove ID\`.`);
+    },
+    onMajorityUnlisted(ids) {
+      const remedy = `List them again, or start a separate cluster with \`${freshStartCommand(config)}\`.`;
+      if (onTerminal) write(withRunnableCommands(describeUnlistedMajority(config, ids)));
+      else logger.warn({}, `waiting for a majority. ${unlistedVotersText(ids)} ${remedy}`);
     },
     onAllDown() {
       if (stopping || existsSync(file)) return;

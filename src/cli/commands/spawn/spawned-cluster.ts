@@ -21,19 +21,26 @@ const STRAGGLER_WAIT_MS_MAX = 1_500;
 export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership' | 'pid' | 'voters' | 'skipsHttpPort'>;
 type NodesById = ReadonlyMap<number, SpawnedNode>;
 
-/** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
+export interface StartupListener {
+  /** Called once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
+  onServing(): void;
+  /** Called at most once, if the cluster is not serving because it needs some of these voters, which are not listed. */
+  onMajorityUnlisted(ids: readonly number[]): void;
+}
+
 export class SpawnedCluster {
   readonly #nodes: NodesById;
   readonly #clock: Clock;
-  readonly #onServing: () => void;
+  readonly #listener: StartupListener;
   readonly #unknownIds: ReadonlySet<number>;
   #hasAnnouncedServing = false;
   #cancelWait: (() => void) | undefined;
+  #cancelMajorityReport: (() => void) | undefined;
 
-  constructor(nodes: NodesById, clock: Clock, onServing: () => void, unknownIds = new Set<number>()) {
+  constructor(nodes: NodesById, clock: Clock, listener: StartupListener, unknownIds = new Set<number>()) {
     this.#nodes = nodes;
     this.#clock = clock;
-    this.#onServing = onServing;
+    this.#listener = listener;
     this.#unknownIds = unknownIds;
   }
 
@@ -44,8 +51,7 @@ export class SpawnedCluster {
 
   /** The voters that the configuration lacks, and that this spawner therefore does not run. */
   get unlistedVoters(): number[] {
-    const voters = new Set([...this.#nodes.values()].flatMap((node) => node.voters));
-    return [...voters].filter((id) => !this.#nodes.has(id)).sort((a, b) => a - b);
+    return this.#unlistedAmong(this.#servingNodes().flatMap((node) => node.voters));
   }
 
   /** The leader reported for the highest term; 0 if none is known. */
@@ -69,6 +75,7 @@ export class SpawnedCluster {
   close(): void {
     this.#hasAnnouncedServing = true;
     this.#cancelWait?.();
+    this.#cancelMajorityReport?.();
   }
 
   /**
@@ -78,14 +85,36 @@ export class SpawnedCluster {
   checkServing(hasTimedOut = false): void {
     if (hasTimedOut) this.#cancelWait = undefined;
     const members = [...this.#nodes.values()].filter(({ state }) => state !== 'removed');
-    const serving = members.filter(({ state }) => state === 'serving').length;
-    if (this.#hasAnnouncedServing || serving <= (members.length - this.nonMembers.length) / 2) return;
+    const serving = this.#servingNodes().length;
+    if (this.#hasAnnouncedServing) return;
+    if (serving === 0) this.#checkListedMajority();
+    if (serving <= (members.length - this.nonMembers.length) / 2) return;
     if (serving < members.length && !hasTimedOut) {
       this.#cancelWait ??= this.#clock.after(STRAGGLER_WAIT_MS_MAX, () => this.checkServing(true));
       return;
     }
     this.close();
-    this.#onServing();
+    this.#listener.onServing();
+  }
+
+  /** Reports after a wait, because the other voters may run elsewhere, or a node's membership may be outdated. */
+  #checkListedMajority(): void {
+    const lacksMajority = ({ voters }: SpawnedNode) =>
+      voters.length > 0 && this.#unlistedAmong(voters).length >= voters.length / 2;
+    const node = [...this.#nodes.values()].find(lacksMajority);
+    if (node === undefined) return;
+    const ids = this.#unlistedAmong(node.voters);
+    this.#cancelMajorityReport ??= this.#clock.after(STRAGGLER_WAIT_MS_MAX, () => {
+      if (this.#servingNodes().length === 0) this.#listener.onMajorityUnlisted(ids);
+    });
+  }
+
+  #servingNodes(): SpawnedNode[] {
+    return [...this.#nodes.values()].filter(({ state }) => state === 'serving');
+  }
+
+  #unlistedAmong(voters: readonly number[]): number[] {
+    return [...new Set(voters)].filter((id) => !this.#nodes.has(id)).sort((a, b) => a - b);
   }
 }
 
@@ -175,10 +204,24 @@ ${indent(ids.map((id) => `raftkv member remove ${id}`).join('\n'))}
 ${describeFreshStart(config)}`;
 }
 
-function describeFreshStart({ dataDir }: Config): string {
-  return `Or press Ctrl-C, and start a separate cluster without the data:
-  raftkv spawn --data-dir ${printable(shellQuote(relative('.', `${dataDir}-new`)))}
+/** `raftkv member remove` is no remedy yet, because it needs a majority too. */
+export function describeUnlistedMajority(config: Config, ids: readonly number[]): string {
+  return `
+Waiting for a majority. ${unlistedVotersText(ids)}
+Unless they run elsewhere, press Ctrl-C, list them again, and restart. Once the cluster serves, you can shrink it:
+${indent(ids.map((id) => `raftkv member remove ${id}`).join('\n'))}
+${describeFreshStart(config)}
 `;
+}
+
+function describeFreshStart(config: Config): string {
+  return `Or press Ctrl-C, and start a separate cluster without the data:
+  ${freshStartCommand(config)}
+`;
+}
+
+export function freshStartCommand({ dataDir }: Config): string {
+  return `raftkv spawn --data-dir ${printable(shellQuote(relative('.', `${dataDir}-new`)))}`;
 }
 
 function sampleLine(node: NodeConfig): string {

@@ -7,7 +7,7 @@ import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import type { Config } from '../../../config/schema.ts';
 import { SPAWNER_VARIABLE } from '../../../node/messages.ts';
-import { SpawnedCluster } from './spawned-cluster.ts';
+import { SpawnedCluster, type StartupListener } from './spawned-cluster.ts';
 import { type ChildId, childFields, Supervisor } from './supervisor.ts';
 
 /**
@@ -26,6 +26,7 @@ interface SpawnerOptions {
   onLine(line: string, source: LineSource): void;
   /** Called once, when the cluster starts serving. */
   onServing(view: SpawnedCluster): void;
+  onMajorityUnlisted: StartupListener['onMajorityUnlisted'];
   /** Called whenever no node is running. */
   onAllDown?(): void;
   /** Called when every node has failed repeatedly without ever opening its ports. */
@@ -55,7 +56,8 @@ export function startSpawner(options: SpawnerOptions): Spawner {
     }),
   );
   const supervisors = [...nodes.values()];
-  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, () => options.onServing(view), options.unknownIds);
+  const listener = { onServing: () => options.onServing(view), onMajorityUnlisted: options.onMajorityUnlisted };
+  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, listener, options.unknownIds);
   const archiver =
     config.archive &&
     new Supervisor({ nodeId: 'archiver', clock, logger, fork: () => forkNode(options, 'archiver'), onChange() {} });

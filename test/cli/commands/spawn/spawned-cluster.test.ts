@@ -11,7 +11,12 @@ function createView(nodeCount: number, voters: number[] = []) {
   let announcements = 0;
   const config = fakeConfig(nodeCount);
   const nodes = new Map<number, SpawnedNode>();
-  const view = new SpawnedCluster(nodes, clock, () => announcements++);
+  const missing: (readonly number[])[] = [];
+  const listener = {
+    onServing: () => announcements++,
+    onMajorityUnlisted: (ids: readonly number[]) => missing.push(ids),
+  };
+  const view = new SpawnedCluster(nodes, clock, listener);
   const become = (state: SpawnedNode['state'], ...ids: number[]) => {
     for (const id of ids) {
       nodes.set(id, {
@@ -26,8 +31,17 @@ function createView(nodeCount: number, voters: number[] = []) {
   };
   const follow = (id: number, leader: number, term: number) =>
     nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term }, voters, skipsHttpPort: false });
+  // Like the spawner, this knows all nodes before any of them reports.
+  for (const { id } of config.nodes)
+    nodes.set(id, {
+      state: 'down',
+      pid: undefined,
+      leadership: { leader: 0, term: 0 },
+      voters: [],
+      skipsHttpPort: false,
+    });
   become('starting', ...config.nodes.map(({ id }) => id));
-  return { view, clock, config, become, follow, announced: () => announcements };
+  return { view, clock, config, become, follow, missing, announced: () => announcements };
 }
 
 describe('SpawnedCluster', () => {
@@ -43,6 +57,29 @@ describe('SpawnedCluster', () => {
     const { view, config, become } = createView(3, [1, 2, 3, 4, 5]);
     become('serving', 1, 2, 3);
     expect(describeCluster(config, view, 'cluster.json')).toMatch(/counts nodes 4 and 5,[\s\S]*member remove 5/);
+  });
+
+  it.each([
+    [1, [1, 2, 3], [[2, 3]]],
+    [1, [1, 2], [[2]]],
+    [2, [1, 2, 3, 4], [[3, 4]]],
+    [3, [1, 4, 5], [[4, 5]]],
+    [2, [1, 2, 3], []],
+    [3, [], []],
+  ])('with %i listed nodes and the voters %j, reports that it waits for %j', (nodeCount, voters, expected) => {
+    const { clock, become, missing } = createView(nodeCount, voters);
+    for (let i = 0; i < 2; i++) {
+      clock.timers[0]?.fire();
+      become('starting', 1);
+    }
+    expect(missing).toEqual(expected);
+  });
+
+  it('does not report a missing majority if the other voters run elsewhere', () => {
+    const { clock, become, missing } = createView(1, [1, 2, 3]);
+    become('serving', 1);
+    clock.timers[0]?.fire();
+    expect(missing).toEqual([]);
   });
 
   it('announces only once, even if nodes restart later', () => {

@@ -13,5 +13,6 @@ startSpawner({
   logger: silentLogger,
   onLine() {},
   onServing() {},
+  onMajorityUnlisted() {},
   onAllFailedToStart() {},
 });

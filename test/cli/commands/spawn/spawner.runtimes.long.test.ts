@@ -51,6 +51,7 @@ async function start(nodeCount: number): Promise<FakeNode[]> {
     logger,
     onLine: (line, source) => lines.push({ line, ...source }),
     onServing: (view) => served.push(view),
+    onMajorityUnlisted() {},
     onAllFailedToStart: () => timesNoneStarts++,
   });
   const nodes: FakeNode[] = [];
