@@ -31,5 +31,6 @@ function prune(folder) {
 prune(FOLDER);
 
 // TypeScript takes the module format of a declaration file from the nearest package.json.
-cpSync(FOLDER, `${FOLDER}-cjs`, { recursive: true });
+// Without a filter, Node.js 22 and 24 copy in native code, which can crash on Windows if a path is not ASCII.
+cpSync(FOLDER, `${FOLDER}-cjs`, { recursive: true, filter: () => true });
 writeFileSync(`${FOLDER}-cjs/package.json`, '{ "type": "commonjs" }\n');

@@ -5,7 +5,8 @@ import { delimiter, dirname, join } from 'node:path';
 
 /**
  * Runs Node.js with these arguments, in the version of `.node-version`, so that long tests and benchmarks do not depend
- * on what is installed. Another version than the running one comes from npm, and stays in `build/`.
+ * on what is installed. Another version than the running one comes from npm, and stays in `build/`. Outside Linux, it
+ * uses the running version.
  *
  *   [TEST_NODE_VERSION=26.15.1] node scripts/with-node.js ARGUMENT...
  */
@@ -13,7 +14,8 @@ const ROOT = dirname(import.meta.dirname);
 const version = process.env.TEST_NODE_VERSION || readFileSync(join(ROOT, '.node-version'), 'utf8').trim();
 if (!/^\d+\.\d+\.\d+$/.test(version)) fail(`"${version}" is not an exact version of Node.js.`);
 
-const node = version === process.versions.node ? process.execPath : installNode();
+// npm has every version only for Linux.
+const node = version === process.versions.node || process.platform !== 'linux' ? process.execPath : installNode();
 const env = { ...process.env, PATH: `${dirname(node)}${delimiter}${process.env.PATH}` };
 const child = spawn(node, process.argv.slice(2), { stdio: 'inherit', env });
 for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));

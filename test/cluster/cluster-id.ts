@@ -1,7 +1,8 @@
-import { cpSync, mkdirSync, renameSync, rmSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { type Cluster, createCluster, startCluster, until, untilAllVote } from '../support/cluster.ts';
+import { copyTree } from '../support/copy-tree.ts';
 
 /**
  * Scenarios that mix data directories of two clusters with the same name, configuration file and node ids
@@ -136,7 +137,7 @@ export async function mixedBackups(use: (cluster: Cluster) => void): Promise<voi
     renameSync(cluster.directory(id), `${cluster.directory(id)}.restored`);
   }
   await source.stop();
-  for (const id of [1, 2]) cpSync(`${cluster.directory(id)}.restored`, cluster.directory(id), { recursive: true });
+  for (const id of [1, 2]) copyTree(`${cluster.directory(id)}.restored`, cluster.directory(id));
   await Promise.all([1, 2].map((id) => cluster.start(id)));
   const ids = await Promise.all([1, 2].map((id) => idOf(cluster, id)));
   expect(ids[0]).not.toBe(ids[1]);

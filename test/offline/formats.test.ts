@@ -1,4 +1,4 @@
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
@@ -16,6 +16,7 @@ import { FORMATS } from '../fixtures/bytes/formats.ts';
 import { open } from '../storage/wal/harness.ts';
 import { type Cluster, createCluster } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
+import { copyTree } from '../support/copy-tree.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 import { converse } from '../support/text-client.ts';
 
@@ -36,7 +37,7 @@ beforeAll(async () => {
   expect(await cluster.command('snapshot', 'save', backup)).toMatchObject({ code: 0 });
   await cluster.kill(1, 'SIGTERM');
   whole = join(scratch, 'whole');
-  cpSync(cluster.directory(1), whole, { recursive: true });
+  copyTree(cluster.directory(1), whole);
 });
 afterAll(async () => {
   await cluster?.stop();
@@ -102,7 +103,7 @@ const contentOf = (folder: string) => listFilesRecursively(folder).map((path) =>
 
 function putBack(): void {
   rmSync(cluster.directory(1), { recursive: true, force: true });
-  cpSync(whole, cluster.directory(1), { recursive: true });
+  copyTree(whole, cluster.directory(1));
 }
 
 function startAgain(): Promise<RaftkvError> {

@@ -13,7 +13,7 @@ const directory = join(import.meta.dirname, 'transcripts');
 const rewrites = process.env['RAFT_TRANSCRIPTS'] === 'write';
 
 describe('the transcript', () => {
-  for (const name of readdirSync(directory)) {
+  for (const name of readdirSync(directory).filter((each) => !each.startsWith('.'))) {
     it(`${name} matches its recorded output`, () => {
       const path = join(directory, name);
       const text = readFileSync(path, 'utf8');

@@ -1,10 +1,11 @@
 import { execFile } from 'node:child_process';
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { readVersion } from '../../src/base/package.ts';
 import type { Change } from '../sim/mutants/mutant.ts';
 import { changed, root } from '../sim/mutants/patched.ts';
+import { copyTree } from '../support/copy-tree.ts';
 
 /**
  * A simulated next release, defined as patches to the current source. It has everything that a new rule for the log
@@ -128,7 +129,7 @@ export function writeNextRelease(folder: string): void {
     'tsconfig.build.json',
     'tsconfig.types.json',
   ];
-  for (const part of parts) cpSync(join(root, part), join(folder, part), { recursive: true });
+  for (const part of parts) copyTree(join(root, part), join(folder, part));
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
   const file = join(folder, 'package.json');
   writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), version: PROGRAM_VERSION }));

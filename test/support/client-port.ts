@@ -7,7 +7,7 @@ import { type ClientPort, openClientPort } from '../../src/server/clients/client
 import type { ClientPortOptions } from '../../src/server/clients/connection-host.ts';
 import type { ClientLimits } from '../../src/server/sharing/limits.ts';
 import { FakeReplica } from './fake-replica.ts';
-import { connectText, type TextClient } from './text-client.ts';
+import { connectText, type TextClient, turn } from './text-client.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -45,9 +45,17 @@ export async function serveStore(
   return { port: server.port, server, replica };
 }
 
-/** Connects a client that is closed after the test. */
+/** The latest connection attempt, which the next one waits for. */
+let lastAttempt: Promise<unknown> = Promise.resolve();
+
+/**
+ * Connects a client that is closed after the test. Clients connect one at a time, because a server in this process
+ * cannot accept during a burst, and its listen backlog holds only 128 connections on macOS, and about 200 on Windows.
+ */
 export async function newClient(port: number): Promise<TextClient> {
-  const client = await connectText(port);
+  const attempt = lastAttempt.then(() => connectText(port));
+  lastAttempt = attempt.then(turn, turn);
+  const client = await attempt;
   onTestFinished(() => client.destroy());
   return client;
 }

@@ -21,7 +21,7 @@ export function mountMemory(folder: string, options: string): void {
 
 export function unmountAll(): void {
   for (const folder of mounted) {
-    runQuietly('umount', '--lazy', folder);
+    runQuietly('umount', '-l', folder);
     mounted.delete(folder);
   }
 }

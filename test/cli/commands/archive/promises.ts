@@ -1,9 +1,10 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import type { ArchiveReport } from '../../../../src/cli/commands/archive/report.ts';
 import { readBackup } from '../../../../src/cli/history/backup-file.ts';
 import { Op } from '../../../../src/kv/operations/operations.ts';
+import { copyTree } from '../../../support/copy-tree.ts';
 import { Random } from '../../../support/random.ts';
 import { MemoryNode, type NodeFiles, type Snapshot } from './memory-node.ts';
 import { World } from './world.ts';
@@ -67,7 +68,7 @@ class RandomHistory {
     repairArchiver: () => this.#archiveEverything(),
     copy: () => {
       rmSync(this.copy, { recursive: true });
-      cpSync(this.world.archive, this.copy, { recursive: true });
+      copyTree(this.world.archive, this.copy);
     },
   };
 

@@ -1,10 +1,11 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ArchiveHistory } from '../../../../src/archive/history.ts';
 import { SourceError } from '../../../../src/archive/source.ts';
 import { shellQuote } from '../../../../src/base/shell.ts';
 import { Op } from '../../../../src/kv/operations/operations.ts';
+import { copyTree } from '../../../support/copy-tree.ts';
 import { MemoryNode } from './memory-node.ts';
 import { World } from './world.ts';
 
@@ -83,7 +84,7 @@ describe('a copy of the archive', () => {
     set('a', 'x');
     await world.runArchiver();
     const copy = join(world.directory, 'copy');
-    cpSync(world.archive, copy, { recursive: true });
+    copyTree(world.archive, copy);
     set('greeting', 'hello');
     const { stdout } = await world.command('archive', 'verify', '--archive', copy);
     expect(stdout).toContain('behind the running cluster by 1 entry');

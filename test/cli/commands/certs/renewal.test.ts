@@ -1,12 +1,13 @@
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { nodeUri } from '../../../../src/base/node-names.ts';
 import { parseCertificates } from '../../../../src/config/pem.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
+import { copyTree } from '../../../support/copy-tree.ts';
 import { hasOpenssl, verifyStrictly } from '../../../support/openssl.ts';
 import { platformHas } from '../../../support/platform.ts';
 
@@ -26,7 +27,7 @@ function writeConfig(cluster: string): void {
 beforeEach(() => {
   writeConfig('test');
   rmSync(out, { recursive: true, force: true });
-  cpSync(released, out, { recursive: true });
+  copyTree(released, out);
 });
 
 const certs = (...options: string[]) => runCommandInProcess(['certs', '--config', file, '--out', out, ...options]);
