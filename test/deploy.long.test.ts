@@ -11,6 +11,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { loadConfig, readEnvironment } from '../src/config/load.ts';
 import { newAuthority } from './support/certificates.ts';
+import { closedPort } from './support/closed-port.ts';
 
 /**
  * Quick checks of the files in `deploy`. `npm run test:hosts` and `npm run test:kubernetes` run them on real systemd,
@@ -59,7 +60,9 @@ describe('the image', () => {
     onTestFinished(() => void server.close());
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
-    const check = () => runHealthCheck({ nodes: [{ id: 1 }, { id: 2, ...place, adminPort: port }] });
+    // Containers often inherit a proxy, which cannot reach the node.
+    const proxy = { HTTP_PROXY: `http://127.0.0.1:${closedPort()}`, NODE_USE_ENV_PROXY: '1' };
+    const check = () => runHealthCheck({ nodes: [{ id: 1 }, { id: 2, ...place, adminPort: port }] }, proxy);
     expect([await check(), await check(), asked]).toEqual([0, 1, ['/livez', '/livez']]);
     server.close();
     await once(server, 'close');

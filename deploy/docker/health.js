@@ -17,7 +17,8 @@ const { RAFTKV_TLS_CA: ca = tls?.ca, RAFTKV_TLS_ADMIN: mode = tls?.admin } = var
 const isPlain = ca === undefined || mode === 'plain';
 const { get } = await import(isPlain ? 'node:http' : 'node:https');
 // A probe sends no secrets, so it does not need to verify the certificate.
-const request = get({ host: address, port: adminPort, path, rejectUnauthorized: false }, (response) =>
+// The default agent would go through HTTP_PROXY if NODE_USE_ENV_PROXY is set.
+const request = get({ host: address, port: adminPort, path, rejectUnauthorized: false, agent: false }, (response) =>
   process.exit(response.statusCode === 200 ? 0 : 1),
 );
 request.on('error', () => process.exit(1));

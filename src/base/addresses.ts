@@ -132,12 +132,11 @@ const RETRYABLE_DNS_ERROR_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
  * @throws RaftkvError PORT_UNAVAILABLE, or the signal's reason if it is aborted
  */
 export async function listen(server: Server, options: ListenOptions): Promise<number> {
-  const { host, port, portName, setting, clock, logger, signal } = options;
+  const { host, clock, logger, signal } = options;
   for (let attempts = 1; ; attempts++) {
     const failure = await tryToListen(server, options);
     if (failure === null) return (server.address() as AddressInfo).port;
-    if (!RETRYABLE_DNS_ERROR_CODES.includes(failure.code ?? ''))
-      throw portUnavailableError(failure, hostAndPort(host, port), portName, setting);
+    if (!RETRYABLE_DNS_ERROR_CODES.includes(failure.code ?? '')) throw portUnavailableError(failure, options);
     if (attempts === 1) logger.warn({ host, why: failure.message }, `waiting for the name ${host} to be resolved`);
     await new Promise<void>((resolve) => {
       clock.after(DNS_RETRY_DELAY_MS, resolve);
@@ -209,11 +208,12 @@ function bind(server: Server, host: string, port: number, options: ListenOptions
   });
 }
 
+/** Unix systems reserve the ports up to this one for root. */
+const PRIVILEGED_PORT_MAX = 1023;
+
 function portUnavailableError(
   cause: NodeJS.ErrnoException,
-  address: string,
-  portName: string,
-  setting: string,
+  { host, port, portName, setting }: ListenOptions,
 ): RaftkvError {
   const remedies: Record<string, string> = {
     EADDRINUSE: `Another program, or another project's cluster, is using the port. Stop it, or give this node a different ${setting} in cluster.json.`,
@@ -222,11 +222,14 @@ function portUnavailableError(
       'for example behind a load balancer or in a container, set listenHost to 0.0.0.0 or to a local address.',
     EAFNOSUPPORT:
       'This machine does not support that address family (IPv6 or IPv4). Set listenHost to an address of the other family, such as 0.0.0.0 for IPv4.',
-    EACCES: `Choose a ${setting} above 1023, or allow this process to bind privileged ports.`,
+    EACCES:
+      port <= PRIVILEGED_PORT_MAX
+        ? `Choose a ${setting} above ${PRIVILEGED_PORT_MAX}, or allow this process to bind privileged ports.`
+        : `The system has reserved or blocked the port, as Hyper-V can. Give this node a different ${setting} in cluster.json.`,
   };
   return new RaftkvError(
     'PORT_UNAVAILABLE',
-    `cannot listen on ${address} for the ${portName}: ${cause.message}`,
+    `cannot listen on ${hostAndPort(host, port)} for the ${portName}: ${cause.message}`,
     remedies[cause.code ?? ''] ?? `Check the host and the ${setting} of this node in cluster.json.`,
     cause,
   );

@@ -150,6 +150,16 @@ describe('listening', () => {
     await expect(listening).rejects.toBe(start.signal.reason);
   });
 
+  // On Windows, a port that Hyper-V has reserved gives EACCES.
+  it.each([
+    [80, /above 1023/],
+    [11_211, /reserved.*a different peerPort/],
+  ])('suggests a remedy that fits port %i if it is denied', async (port, remedy) => {
+    const lookup: LookupFunction = (_name, _options, callback) => callback(failure('EACCES'), '', 0);
+    const denied = listen(createServer(), { ...options(lookup), port });
+    await expect(denied).rejects.toMatchObject({ remedy: expect.stringMatching(remedy) });
+  });
+
   it.each([
     ['EADDRINUSE', /Another program, or another project.s cluster, is using the port/],
     ['EADDRNOTAVAIL', /set listenHost to 0\.0\.0\.0/],

@@ -11,7 +11,7 @@ export function addHelpCommands(program: Command): void {
     .description('Prints a script that enables tab completion of commands and options.')
     .addArgument(new Argument('<shell>', 'the shell to generate the script for').choices(SHELLS))
     .examples(`
-  $ source <(raftkv completion bash)               in ~/.bashrc
+  $ eval "$(raftkv completion bash)"               in ~/.bashrc
   $ source <(raftkv completion zsh)                in ~/.zshrc, after compinit
   $ raftkv completion fish | source                in ~/.config/fish/config.fish`)
     .action((shell: Shell) => printData(completionScript(program, shell)));

@@ -80,6 +80,8 @@ export function parseFields(line: string): Fields {
     throw new InvalidLineError(
       "expected an object, not an array; for a Consul dump, pass --format consul; only if the values are not in base64, convert the file with jq -c '.[]'",
     );
+  if (line.startsWith('{"items":'))
+    throw new InvalidLineError("expected an item, not an HTTP listing; convert each page with jq -c '.items[]'");
   if (line === '{') throw new InvalidLineError('an item must be on a single line; convert the file with jq -c .');
   let parsed: unknown;
   try {

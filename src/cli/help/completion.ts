@@ -93,7 +93,7 @@ function bashScript(scopes: readonly CompletionScope[]): string {
     const names = joinAndQuote(words.map(([word]) => word));
     return `    ${shellQuote(path)}) words=${names} options=${joinAndQuote(options.flatMap(optionNamesOf))} files=${takesFiles ? 1 : ''} ;;`;
   });
-  return `# Completion of raftkv for bash. In ~/.bashrc:  source <(raftkv completion bash)
+  return `# Completion of raftkv for bash. In ~/.bashrc:  eval "$(raftkv completion bash)"
 _raftkv_files() {
   local IFS=$'\\n'
   # bash 3 has no compopt, so it adds a space after a directory.

@@ -78,7 +78,8 @@ interface StoreCommand {
 
 const OPTION_USAGE = / \[--.*/;
 const FLAGS_NOTE = 'Flags tell client libraries how a value is encoded. `get` shows them, and the default is 0.';
-const MATCH_NOTE = "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'.";
+const MATCH_NOTE =
+  "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'. No other character is special.";
 const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -343,7 +344,7 @@ function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): strin
 
 function explainEmptyListing(prefix: string | Buffer | undefined, pattern?: KeyPattern): void {
   printWildcardHint(argumentText(prefix));
-  if (pattern?.hasWildcard === false) printError(`Note: ${MATCH_NOTE}`);
+  if (pattern !== undefined) printError(`Note: ${MATCH_NOTE}`);
 }
 
 function parsePrefixToDelete(text: string, isBase64: boolean): string {

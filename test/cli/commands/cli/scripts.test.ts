@@ -29,6 +29,8 @@ describe('raftkv cli in a script', () => {
     expect(await run('cli', 'list', 'a:', '--match', '*cart*')).toMatchObject({ stderr: '1 item\n' });
     expect((await run('cli', 'keys', 'a:', '--match', 'é*')).stdout).toBe('');
     expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
+    expect((await run('cli', 'keys', '--pattern', 'a:*')).stderr).toContain('use --match');
+    expect((await run('cli', 'keys', '--match', '?:cart:*')).stderr).toContain('No other character is special');
     expect((await run('cli', 'delete', 'a', '--prefix', '--yes', '--match', '*cart*')).code).toBe(2);
   });
 
