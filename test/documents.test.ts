@@ -142,6 +142,15 @@ describe('documents', () => {
     expect(unknown.filter((one) => one !== null)).toEqual([]);
   });
 
+  // An interactive zsh passes a pasted `# comment` on as arguments.
+  it.each([...documents, 'test/README.md'])('%s has comments only in scripts, not in commands to paste', (path) => {
+    const blocks = readText(path).matchAll(/^ *```(sh|console).*\n(?!#!)([\s\S]*?)^ *```$/gm);
+    const typed = [...blocks].flatMap(([, kind, code = '']) =>
+      code.split('\n').filter((line) => kind === 'sh' || line.startsWith('$ ')),
+    );
+    expect(typed.filter((line) => /(^|\s)#/.test(line.replace(/'[^']*'|"[^"]*"/g, '')))).toEqual([]);
+  });
+
   it('are searched for commands', () => {
     const text =
       '```sh\nnpx raftkv status --no 1 | raftkv bogus\n```\n`raftkv member add 4 --learner` `npm run no` `raftkv member no`\n';
