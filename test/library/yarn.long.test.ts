@@ -13,7 +13,7 @@ let project: string;
 let yarn: Awaited<ReturnType<typeof installWithYarn>>;
 beforeAll(async () => {
   project = mkdtempSync(join(tmpdir(), 'raftkv-yarn-'));
-  yarn = await installWithYarn(project, ['express-session@1.19.0']);
+  yarn = await installWithYarn(project, { 'express-session': '1.19.0' });
 });
 afterAll(() => rmSync(project, { recursive: true }));
 beforeEach(({ skip }) => skip(yarn === null, 'npm could not install Yarn'));
