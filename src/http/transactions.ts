@@ -112,7 +112,7 @@ function traitsOf({ op, keepTtl }: Readonly<Record<string, unknown>>): Operation
 
 /**
  * Lets a program build an operation from a listed item, as in `{...item, op: 'cas', value}`, by keeping only the
- * metadata that the operation can use. `size` identifies such an item. Elsewhere, a `ttl` of null or 0 is a mistake.
+ * metadata that the operation can use. `size` identifies such an item. Elsewhere, a `ttl` of null is a mistake.
  */
 function adaptListedItem(
   { requiredFields = [], optionalFields = [] }: OperationTraits,
@@ -122,9 +122,9 @@ function adaptListedItem(
   const { size: _, ttl = null, flags, ...adapted }: Record<string, unknown> = fields;
   const usable = [...requiredFields, ...optionalFields];
   if (usable.includes('flags')) adapted['flags'] = flags;
-  // A listing shows 0 at an item's last moment, and memcached clients can set longer TTLs than HTTP accepts.
+  // Memcached clients can set longer TTLs than HTTP accepts.
   if (usable.includes('ttl') && ttl !== null && fields['keepTtl'] !== true)
-    adapted['ttl'] = typeof ttl === 'number' ? Math.min(ttl || 1, TTL_SECONDS_MAX) : ttl;
+    adapted['ttl'] = typeof ttl === 'number' ? Math.min(ttl, TTL_SECONDS_MAX) : ttl;
   return adapted;
 }
 

@@ -87,10 +87,11 @@ describe('an import', () => {
     await expectStored([{ ...ITEMS[1], value: 'longer', ttl: 9000 }]);
   });
 
-  it('skips an item that was listed at its last moment, and rejects any other TTL of 0', async () => {
-    const [item] = await list('key=hour');
-    expect((await replaceByImport([{ ...item, ttl: 0 }])).stdout).toContain('expired');
-    expect((await replaceByImport([{ key: 'a', value: '', ttl: 0 }])).stderr).toContain('"ttl" must be');
+  it('rejects a TTL of 0, listed or not, and says how to write an item that never expires', async () => {
+    const [listed] = await list('key=hour');
+    const rejection = { code: 1, stderr: expect.stringContaining('or null if the item never expires, not 0') };
+    for (const item of [listed, { key: 'a', value: '' }])
+      expect(await replaceByImport([{ ...item, ttl: 0 }])).toMatchObject(rejection);
   });
 });
 
@@ -116,9 +117,17 @@ describe('a transaction of listed items', () => {
     await expectStored(ITEMS.map((item) => ({ ...item, ttl: 9000 })));
   });
 
-  it('lets an item expire that was listed at its last moment', async () => {
-    await commit('cas', await list('key=hour'), { ttl: 0 });
-    for (const { ttl } of await list('key=hour')) expect([0, 1]).toContain(ttl);
+  it.each([
+    ['cas', {}],
+    ['set', { cas: undefined }],
+    ['touch', { ...noValue, cas: undefined }],
+  ])('rejects %s with a TTL of 0, and names the spelling that removes the TTL', async (op, changes) => {
+    const items = await list('key=hour');
+    const rejection = { status: 400, body: expect.stringContaining('never') };
+    expect(await transact(op, items, { ...changes, ttl: 0 })).toMatchObject(rejection);
+    await expectStored(ITEMS);
+    await commit(op, items, { ...changes, ttl: 'never' });
+    expect(await list('key=hour')).toMatchObject([{ ttl: null }]);
   });
 
   it('can have a full page', async () => {

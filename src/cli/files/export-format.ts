@@ -134,11 +134,9 @@ function parseFlags(flags: unknown): number {
  * Returns the expiration time for the `ttl` of a listed item; null if there is none, or `expiresAt` replaces it.
  * @throws InvalidLineError
  */
-export function parseTtl({ ttl = null, expiresAt = null, size }: Fields, nowMs: number): number | null {
+export function parseTtl({ ttl = null, expiresAt = null }: Fields, nowMs: number): number | null {
   if (ttl === null || expiresAt !== null) return null;
   if (typeof ttl === 'number' && Number.isInteger(ttl) && ttl > 0) return nowMs + ttl * 1000;
-  // A listed item has just expired. In a line from elsewhere, 0 is more likely to mean that the item never does.
-  if (ttl === 0 && size !== undefined) return 0;
   throw new InvalidLineError(
     `"ttl" must be a positive integer number of seconds, or null if the item never expires, not ${previewValue(ttl)}`,
   );

@@ -104,7 +104,8 @@ export class JsonPage extends JsonItems {
   protected writeItem(item: StoredItem): void {
     this.write(this.#hasEntries ? ',\n' : '\n');
     this.#hasEntries = true;
-    const ttl = Number.isFinite(item.expiresAtMs) ? ttlSecondsLeft(item.expiresAtMs, this.#nowMs) : null;
+    // Never 0, which transactions and imports reject because it could also mean that the item does not expire.
+    const ttl = Number.isFinite(item.expiresAtMs) ? Math.max(1, ttlSecondsLeft(item.expiresAtMs, this.#nowMs)) : null;
     if (this.#listing.isLocksOnly) {
       const { bytes } = item;
       this.beginObject(item, 'token');

@@ -48,6 +48,16 @@ async function serve(options: Partial<ClientPortOptions> = {}) {
   return { time, httpPort: server.httpPort ?? 0, port, replica, send, get, store, pagesOf };
 }
 
+it('lists a TTL of 1 for an item or lock that the cluster has not expired yet, and accepts that item back', async () => {
+  const { time, send, get, store } = await serve();
+  await store([{ key: 'a', value: lockValue(''), ttl: 1 }]);
+  time.advance(1000);
+  const [{ items }, { locks }] = [await get('/items'), await get('/locks')];
+  expect({ items, locks }).toMatchObject({ items: [{ ttl: 1 }], locks: [{ ttl: 1 }] });
+  const body = JSON.stringify({ operations: [{ ...items[0], op: 'set', cas: undefined }] });
+  expect((await send('POST /transactions', { body })).status).toBe(200);
+});
+
 it.each(range(4))('listings agree with a model of random keys (%i)', async (run) => {
   const random = new Random(SEED, run);
   const { time, store, pagesOf } = await serve();
