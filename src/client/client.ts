@@ -8,7 +8,7 @@ import { toJson } from './arguments.ts';
 import { type CallScope, createCallRunner, diagnoseAbort, type RunCall } from './calls.ts';
 import { Commands } from './commands.ts';
 import { createEvents } from './events.ts';
-import { parseJson } from './items.ts';
+import { type ItemFlags, parseJson } from './items.ts';
 import { KeyQueue } from './key-queue.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { Listings } from './listing.ts';
@@ -29,6 +29,13 @@ import { asNewItem, asRenewal, markOriginal, type NewItem } from './wrappers.ts'
 /** For `raftkv cli`, which also lists binary keys. Keys are in base64, are not validated, and get no key prefix. */
 export type Base64Items = Pick<Client, 'getItem' | 'delete'>;
 
+/** A client, and the reads and writes that only `raftkv cli` needs. */
+export interface AssembledClient {
+  readonly client: RaftkvClient;
+  readonly base64Items: Base64Items;
+  getFlags(key: string, signal: AbortSignal): Promise<ItemFlags | null>;
+}
+
 /** See `assembleClient`. */
 export function createClient(...args: Parameters<typeof assembleClient>): RaftkvClient {
   return assembleClient(...args).client;
@@ -43,7 +50,7 @@ export function assembleClient(
   clock: Clock,
   random: () => number,
   network: Pick<ClientSettings, 'dial' | 'probeDelayMs' | 'isOperator'> = {},
-): { readonly client: RaftkvClient; readonly base64Items: Base64Items } {
+): AssembledClient {
   const { observer, hasConnectListener, ...eventMethods } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };
   const { keyPrefix = '' } = options;
@@ -86,7 +93,11 @@ export function assembleClient(
     emitError: observer.onError,
     findOutage,
   });
-  return { client, base64Items: base64Methods(run, commands) };
+  return {
+    client,
+    base64Items: base64Methods(run, commands),
+    getFlags: (key, signal) => run('getItem', key, (scope) => commands.withOptions(scope).getFlags(key), { signal }),
+  };
 }
 
 function newItemOptions({ signal, isUpkeep, onSent }: NewItem, scope: CallScope | undefined): SendOptions {

@@ -25,6 +25,7 @@ import {
 } from './arguments.ts';
 import {
   buildWrite,
+  type ItemFlags,
   itemFromMetaFlags,
   joinWithCrlf,
   parseMetaFlags,
@@ -114,6 +115,14 @@ export class Commands {
   getItem(key: string): Promise<Item | null> {
     const stored = checkListedKey(key, this.#keyPrefix);
     return this.#metaGet(stored, metaKey(stored));
+  }
+
+  /** Reads an item's flags and version without its value. */
+  async getFlags(key: string): Promise<ItemFlags | null> {
+    const stored = checkListedKey(key, this.#keyPrefix);
+    const { line } = await this.#send('read', [stored], `mg ${metaKey(stored)} f c`);
+    const words = parseMetaFlags(line);
+    return line.startsWith('HD') ? { flags: Number(words.get('f')), unique: words.get('c') ?? '' } : null;
   }
 
   async #metaGet(stored: string, keyArgument: string): Promise<Item | null> {

@@ -14,6 +14,8 @@ export function ttlToExptime(ttlSeconds: number, clock: Clock): number {
   return ttlSeconds <= RELATIVE_EXPTIME_SECONDS_MAX ? ttlSeconds : Math.floor(clock.wallMs() / 1000) + ttlSeconds;
 }
 
+export type ItemFlags = Pick<Item, 'flags' | 'unique'>;
+
 /** A value to store, with its metadata. */
 export interface Write {
   readonly value: Uint8Array;

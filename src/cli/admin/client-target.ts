@@ -5,7 +5,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { unquote } from '../../base/user-input.ts';
 import type { ConnectOptions } from '../../client/api.ts';
 import { parseAddress } from '../../client/arguments.ts';
-import { assembleClient } from '../../client/client.ts';
+import { type AssembledClient, assembleClient } from '../../client/client.ts';
 import { readEnvironment } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { TREE_VARIABLE } from '../processes/process-tree.ts';
@@ -138,7 +138,7 @@ interface ClientUse {
 export async function openClient(
   { config, nodes, clientOptions }: ClientTarget,
   { timeoutMs, isOperator }: ClientUse,
-): Promise<ReturnType<typeof assembleClient>> {
+): Promise<AssembledClient> {
   await verifyCluster(nodes);
   // Without a configuration, the library's own check keeps the client with one cluster, and it can discover members.
   const network = config === null ? { isOperator } : { isOperator, dial: createVerifyingDial(nodes) };

@@ -98,7 +98,7 @@ async function followWithCommand(words: readonly string[], options: CliOptions):
 }
 
 async function runCommands(words: readonly string[], options: CliOptions, target: ClientTarget): Promise<number> {
-  const { client, base64Items } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
+  const { client, base64Items, getFlags } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
   const { nodes, cluster, config } = target;
   const keys: StoreContext['keys'] = async (prefix, countMax, pattern) =>
     (await import('./keys.ts')).listKeys(nodes, prefix, countMax, pattern);
@@ -110,15 +110,15 @@ async function runCommands(words: readonly string[], options: CliOptions, target
     config === null
       ? 'Check the addresses, and ask the operator whether a majority of the nodes is running.'
       : 'Run `raftkv status` to diagnose the problem.';
-  // A read before each write would slow down a piped script.
-  const warnsOfFlags = words.length > 0 || process.stdin.isTTY;
+  // A script would pay for a read before each write, and cron would mail the warning.
+  const forPeople = canPrompt() && process.stderr.isTTY ? { getFlags } : {};
   const runWith = (valueSuffix: string) => (request: StoreRequest, signal: AbortSignal, ask?: Ask) => {
     const remove = async (prefix: string) => {
       const { deletePrefix, fetchClusterTimeMs } = await import('./delete-prefix.ts');
       const readClusterTimeMs = () => fetchClusterTimeMs(config);
       return deletePrefix({ ...store, readClusterTimeMs, prefix, signal, confirm: confirmation(request, ask) });
     };
-    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal, warnsOfFlags };
+    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal, ...forPeople };
     return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
   const onFailure = async (line: string, error?: unknown) => {

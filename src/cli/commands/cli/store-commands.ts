@@ -3,8 +3,9 @@ import { didYouMean, previewValue } from '../../../base/errors.ts';
 import { KeyPattern } from '../../../base/key-pattern.ts';
 import type { Item, RaftkvClient, SetOptions, WriteOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
-import type { Base64Items } from '../../../client/client.ts';
+import type { AssembledClient, Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
+import { printWarning } from '../../terminal/command.ts';
 import {
   EXIT_FAILURE,
   formatTable,
@@ -15,7 +16,7 @@ import {
   UsageError,
 } from '../../terminal/output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
-import { warnOfReplacedFlags } from './replaced-flags.ts';
+import { describeReplacedFlags } from './replaced-flags.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
 import { flagsOf, quoteWordIfNeeded, type StoreRequest, unquoteWord, warnOfUnusedFlags } from './words.ts';
 
@@ -52,8 +53,8 @@ export interface StoreContext {
   /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
   show(result: Pick<StoreResult, 'text' | 'json'>): void;
   readonly signal: AbortSignal;
-  /** Whether `set` and `cas` first read the flags that they replace. */
-  readonly warnsOfFlags?: boolean;
+  /** Present if `set` and `cas` should first read the flags that they replace, to warn about them. */
+  readonly getFlags?: AssembledClient['getFlags'] | undefined;
 }
 
 interface StoreCommand {
@@ -328,14 +329,18 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (prefix) return context.deletePrefix(parsePrefixToDelete(argumentText(rest[0]), keyBase64));
   const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
   const { itemFlags: flags, match } = request;
-  if (context.warnsOfFlags && flags === undefined && (name === 'set' || name === 'cas'))
-    await warnOfReplacedFlags(client, argumentText(rest[0]), name === 'cas' ? rest[1] : undefined);
+  const warning =
+    context.getFlags && flags === undefined && (name === 'set' || name === 'cas')
+      ? await describeReplacedFlags(context.getFlags, argumentText(rest[0]), name === 'cas' ? rest[1] : undefined)
+      : null;
   const pattern = match === undefined ? undefined : new KeyPattern(Buffer.from(match));
-  return command.run({ ...context, items, exact, pattern }, args, {
+  const result = await command.run({ ...context, items, exact, pattern }, args, {
     ...(flags !== undefined && { flags }),
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
+  if (warning !== null && result.isSuccess) printWarning(warning);
+  return result;
 }
 
 function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): string {

@@ -34,15 +34,17 @@ describe('raftkv cli in a script', () => {
     expect((await run('cli', 'delete', 'a', '--prefix', '--yes', '--match', '*cart*')).code).toBe(2);
   });
 
-  it('sets flags, and warns when it resets them', async () => {
-    const { run } = await serveCluster();
-    const flagsOfItem = async () => JSON.parse((await run('cli', 'get', 'a', '--json')).stdout).flags;
+  it('sets flags, and resets them without a read or a warning', async () => {
+    const { run, replica } = await serveCluster();
     await run('cli', 'add', 'a', '1', '--flags', '2');
-    expect([(await run('cli', 'set', 'a', '2', '--flags', '80')).stderr, await flagsOfItem()]).toEqual(['', 80]);
-    expect((await run('cli', 'cas', 'a', '999', '3')).stderr).not.toContain('flags');
-    const warned = { code: 0, stdout: 'stored\n', stderr: expect.stringContaining('--flags 80') };
-    expect([await run('cli', 'set', 'a', '3'), await flagsOfItem()]).toEqual([warned, 0]);
-    expect((await run('cli', 'set', 'a', '4')).stderr).toBe('');
+    const stored = { code: 0, stdout: 'stored\n', stderr: '' };
+    for (const words of [() => ['set', 'a'], () => ['cas', 'a', `${replica.get('a')?.cas}`]]) {
+      expect(await run('cli', 'set', 'a', '2', '--flags', '80')).toEqual(stored);
+      expect(replica.get('a')?.flags).toBe(80);
+      expect(await run('cli', ...words(), '3')).toEqual(stored);
+      expect(replica.get('a')?.flags).toBe(0);
+    }
+    expect(replica.reads).toBe(0);
     expect((await run('cli', 'incr', 'a', '--flags', '0')).code).toBe(2);
   });
 
