@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import { isWildcard } from '../base/addresses.ts';
-import type { Logger } from '../base/logger.ts';
 import { packageFile } from '../base/package.ts';
 import { hasOptionalHttpPort, httpListenHost, yieldsHttpPort } from '../config/http-port.ts';
 import { type Config, listenHost, type NodeConfig } from '../config/schema.ts';
@@ -8,13 +7,16 @@ import type { ClientPort } from '../server/clients/client-port.ts';
 import type { HttpPortOptions } from '../server/clients/connection-host.ts';
 import type { ClusterView } from '../server/feed/types.ts';
 
-/** Returns null if the node has no HTTP port to open. */
-export function httpOptionsOf(config: Config, node: NodeConfig, logger: Logger): HttpPortOptions | null {
+/**
+ * Returns null if the node has no HTTP port to open.
+ * @param onUnavailable called if the node has to serve without its optional port
+ */
+export function httpOptionsOf(
+  config: Config,
+  node: NodeConfig,
+  onUnavailable: (reason: string) => void,
+): HttpPortOptions | null {
   if (node.httpPort === undefined) return null;
-  const onUnavailable = (reason: string) => {
-    const remedy = 'Give this node a free httpPort in cluster.json, or remove its httpPort.';
-    logger.warn({ code: 'HTTP_PORT_SKIPPED', remedy }, `serving without HTTP: ${reason}`);
-  };
   if (yieldsHttpPort(config, node)) {
     onUnavailable(`httpPort ${node.httpPort} has another use in the configuration`);
     return null;

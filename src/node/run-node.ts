@@ -76,6 +76,8 @@ interface NodeAssembly {
   isLeaving: boolean;
   /** Whether the cluster has removed this node, so that its pending requests can no longer complete. */
   isRemoved: boolean;
+  /** See `StatusBody`. */
+  httpWarning: string;
   /** A function that closes each open component, in the order in which they were opened. */
   readonly closers: (() => Promise<void>)[];
 }
@@ -101,6 +103,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     readiness: recoveryReadiness(() => 0),
     isLeaving: false,
     isRemoved: false,
+    httpWarning: '',
     closers: [],
   };
   try {
@@ -197,7 +200,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     port: node.adminPort,
     tls: secrets.tls.admin,
     credentials: secrets.credentials,
-    getMemoryWarning: () => memoryWarningOf(config),
+    getWarnings: () => ({ memoryWarning: memoryWarningOf(config), httpWarning: assembly.httpWarning }),
   });
   closers.push(async () => feed.stop());
   closers.push(() => admin.close());
@@ -324,7 +327,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     slowRequests,
     activeMs: () => performance.eventLoopUtilization().active,
     tls: secrets.tls.clients,
-    http: httpOptionsOf(config, node, context.logger),
+    http: httpOptionsOf(config, node, (reason) => reportSkippedHttpPort(assembly, reason)),
     limits: clientLimits(config),
     signal: context.interrupted,
   });
@@ -342,6 +345,12 @@ function tlsIdentityOf({ tls }: Secrets): TlsIdentity | null {
 }
 
 /** Reads the limit each time, because a container or unit can be resized while it runs. */
+function reportSkippedHttpPort(assembly: NodeAssembly, reason: string): void {
+  const remedy = 'Give this node a free httpPort in cluster.json, or remove its httpPort.';
+  assembly.context.logger.warn({ code: 'HTTP_PORT_SKIPPED', remedy }, `serving without HTTP: ${reason}`);
+  assembly.httpWarning = `serving without HTTP (${reason}), so its httpPort may lead to another cluster`;
+}
+
 function memoryWarningOf({ limits, nodes }: Config): string {
   const hasHttp = nodes.some(({ httpPort }) => httpPort !== undefined);
   return describeMemoryShortage(limits, readMemoryBytesMax(), hasHttp);

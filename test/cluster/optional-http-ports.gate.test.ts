@@ -72,6 +72,26 @@ describe.skipIf(UNSHARE === undefined)('HTTP ports (needs network namespaces, ip
       ]);
     });
 
+    it('get a warning from status if they are skipped, which changes no exit code', async () => {
+      const script = `
+        mkdir second; raftkv init --nodes 1 >/dev/null; (cd second; raftkv init --nodes 1 >/dev/null)
+        status() { raftkv status --strict --wait >table; grep HTTP table || echo none; }
+        start; status
+        cd second; edit '.nodes[] |= (${movePorts(100)})'; start
+        status; raftkv status --json | jq -r '.nodes[0].httpWarning'`;
+      expect(await run(script)).toEqual([
+        'none',
+        expect.stringMatching(/^Warning: node 1 is serving without HTTP .*127.0.0.1:15211.*another cluster/),
+        expect.stringMatching(/^serving without HTTP/),
+      ]);
+    });
+
+    it('move with a script that replaces the first occurrence of the port', async () => {
+      const replace = `fs.writeFileSync('$file', fs.readFileSync('$file', 'utf8').replace('15211', 8080))`;
+      const script = `raftkv init --nodes 1 >/dev/null; node -e "${replace}"; start; put 127.0.0.1:8080`;
+      expect(await run(script)).toEqual(['127.0.0.1:8080 stores']);
+    });
+
     it('stay with the original of a copied node', async () => {
       const script = `
         raftkv init --nodes 1 >/dev/null; edit '.nodes += [.nodes[-1] | .id += 1 | ${movePorts(1)}]'

@@ -212,11 +212,15 @@ function findAccessDifferences(reports: readonly NodeReport[]): string[] {
   ];
 }
 
-/** These are not health problems, because a node may be distant on purpose, and a store may never fill up. */
+/**
+ * These are not health problems, because a node may be distant on purpose, a store may never fill up, and nobody may
+ * need HTTP.
+ */
 function nodeWarnings({ node, response }: NodeReport): string[] {
   return [
     ...(response?.replica?.slowness ? [response.replica.slowness] : []),
     ...(response?.memoryWarning ? [`on node ${node.id}, ${response.memoryWarning}`] : []),
+    ...(response?.httpWarning ? [`node ${node.id} is ${response.httpWarning}; give it a free one`] : []),
   ];
 }
 

@@ -38,6 +38,9 @@ const SCHEMA_FILE = 'cluster.schema.json';
 
 export type Ports = Omit<NodeConfig, 'id' | 'host'>;
 
+/** Everything in a configuration file except for its nodes. */
+type Settings = Readonly<Record<string, unknown>> & Pick<Config, 'optionalHttpPorts'>;
+
 export const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as const;
 
 /**
@@ -129,13 +132,15 @@ function noFreePortError(first: number): RaftkvError {
   );
 }
 
-/** Formats the configuration as JSON with one line for each node or list of ports. */
-export function formatConfig(settings: object, nodes: readonly NodeConfig[]): string {
+/**
+ * Formats the configuration as JSON with one line for each node. `optionalHttpPorts` comes last, so that a script that
+ * replaces the first occurrence of a port changes the node.
+ */
+export function formatConfig({ optionalHttpPorts, ...settings }: Settings, nodes: readonly NodeConfig[]): string {
   const lines = nodes.map((node) => `    ${JSON.stringify(node, null, 1).replaceAll(/\n\s*/g, ' ')}`);
-  const start = JSON.stringify(settings, null, 2)
-    .replaceAll(/\[\n([\d\s,]+)\]/g, (_, ports: string) => `[${ports.trim().replaceAll(/\s+/g, ' ')}]`)
-    .replace(/\n}$/, '');
-  return `${start},\n  "nodes": [\n${lines.join(',\n')}\n  ]\n}\n`;
+  const start = JSON.stringify(settings, null, 2).replace(/\n}$/, '');
+  const end = optionalHttpPorts === undefined ? '' : `,\n  "optionalHttpPorts": [${optionalHttpPorts.join(', ')}]`;
+  return `${start},\n  "nodes": [\n${lines.join(',\n')}\n  ]${end}\n}\n`;
 }
 
 /**

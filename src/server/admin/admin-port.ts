@@ -105,7 +105,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly clock: Clock;
   readonly logger: Logger;
   readonly identity: NodeIdentity;
-  readonly getMemoryWarning?: () => string;
+  readonly getWarnings?: () => Pick<StatusBody, 'memoryWarning' | 'httpWarning'>;
   readonly listedNodes: LeaderContext['listedNodes'];
   readonly read: () => NodeMetricsReading;
   readonly readiness: ReadinessWatch;
@@ -142,6 +142,8 @@ export interface StatusBody extends NodeIdentity {
   readonly access?: Readonly<Record<'users' | 'passwords' | 'permissions', string | null>>;
   /** Empty if a full store fits in the node's memory; absent before version 1.0.0. */
   readonly memoryWarning?: string | undefined;
+  /** Why the node serves without its optional HTTP port; empty if it does not. Absent before version 1.3.1. */
+  readonly httpWarning?: string | undefined;
   readonly replica: NodeStatus | null;
 }
 
@@ -326,8 +328,8 @@ async function buildStatusBody(options: AdminPortOptions, caller: Caller): Promi
     passwords: (caller.isAdmin ? await fingerprints?.passwords(identity.cluster) : null) ?? null,
   };
   const { uptimeSeconds, ready, reason, certificateExpiryMs, status } = read();
-  const memoryWarning = options.getMemoryWarning?.();
-  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, memoryWarning, replica: status };
+  const warnings = options.getWarnings?.();
+  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, ...warnings, replica: status };
 }
 
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
