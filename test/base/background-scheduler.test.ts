@@ -1,7 +1,7 @@
+import { setImmediate as turn } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { turn } from '../support/text-client.ts';
 
 const SLICE_MS_MAX = 5;
 

@@ -1,8 +1,11 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { untilDelivered } from './loopback.ts';
 
 /** Enough event loop iterations for several round trips to a server in this process. */
 const ITERATIONS_PER_TIMER = 50;
+/** Some of those iterations wait for the network, whose delay is unrelated to their number. */
+const ITERATIONS_PER_DELIVERY = 5;
 /** Real time after which a condition is taken to never hold. */
 const WAIT_MS_MAX = 60_000;
 
@@ -71,7 +74,7 @@ export function createManualClock() {
     for (let iteration = 1; !condition(); iteration++) {
       if (performance.now() > giveUpAtMs) throw new Error(`the condition did not hold within ${msMax} ms`);
       if (iteration % ITERATIONS_PER_TIMER === 0) advanceToNextTimer(endMs - nowMs);
-      await nextIteration();
+      await (iteration % ITERATIONS_PER_DELIVERY === 0 ? untilDelivered() : nextIteration());
     }
   }
 

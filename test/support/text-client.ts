@@ -1,4 +1,5 @@
 import { connect, type Socket } from 'node:net';
+import { untilDelivered } from './loopback.ts';
 
 /** A raw client: bytes out, bytes in, as latin1 text. */
 export class TextClient {
@@ -97,7 +98,5 @@ export async function converse(port: number, text: string): Promise<string> {
   return replies;
 }
 
-/** Waits for one event loop iteration, so that readable sockets are read. */
-export function turn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
-}
+/** Waits until the sockets in this process have read what was sent to them. On Linux, that takes one iteration. */
+export const turn = untilDelivered;

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
+import { setImmediate as turn } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { type Credentials, createCredentials } from '../../../src/server/access/credentials.ts';
@@ -9,7 +10,6 @@ import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
-import { turn } from '../../support/text-client.ts';
 
 /** A client that reads everything immediately, and keeps sending after the node has closed its side. */
 class StubbornClient extends EventEmitter {

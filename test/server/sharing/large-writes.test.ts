@@ -1,8 +1,8 @@
+import { setImmediate as turn } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import type { Failure } from '../../../src/replica/failure.ts';
 import { LargeWrites } from '../../../src/server/sharing/large-writes.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
-import { turn } from '../../support/text-client.ts';
 
 /** Enough for three writes. */
 const BYTES_MAX = 250;

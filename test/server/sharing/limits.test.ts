@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
@@ -24,6 +25,7 @@ async function quiet(...counters: (() => number)[]): Promise<void> {
   let still = 0;
   for (let last = read(); still < 20; ) {
     await new Promise((resolve) => setTimeout(resolve, 1));
+    await turn();
     const now = read();
     still = now === last ? still + 1 : 0;
     last = now;
@@ -317,7 +319,7 @@ describe('the client port', () => {
     for (const client of clients) client.socket.end();
     let mostInTurn = 0;
     for (let left = server.connections; left > 0; left = server.connections) {
-      await turn();
+      await nextIteration();
       mostInTurn = Math.max(mostInTurn, left - server.connections);
     }
     expect(mostInTurn).toBeLessThan(5);
@@ -334,12 +336,13 @@ describe('the client port', () => {
   });
 
   it('evicts the client that has held the most memory for the longest', async () => {
-    const { port } = await serveStore({ heldBytesMax: 300_000 });
+    const { port, server } = await serveStore({ heldBytesMax: 300_000 });
     const half = `set a 0 0 200000\r\n${'x'.repeat(100_000)}`;
     const holders = [await newClient(port), await newClient(port)];
-    for (const holder of holders) {
+    for (const [i, holder] of holders.entries()) {
       holder.send(half);
-      await quiet(() => unsent(holder));
+      await until(() => server.counters.bytes_read === (i + 1) * half.length);
+      await quiet(() => server.heldBytes);
     }
     expect(await converse(port, set('b', 'y'.repeat(150_000)))).toBe('STORED\r\n');
     expect(await holders[0]?.rest()).toBe('');

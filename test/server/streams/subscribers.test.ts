@@ -1,3 +1,4 @@
+import { setImmediate as turn } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CHANGES_PER_STEP } from '../../../src/kv/items/mirror-cursor.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
@@ -8,7 +9,6 @@ import { Subscribers, Subscription } from '../../../src/server/streams/subscribe
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
-import { turn } from '../../support/text-client.ts';
 
 const ALL = { kind: 'listing', key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
 const FORMATS = { lines: lineFormat('v'), events: serverSentEventsFormat(false) };

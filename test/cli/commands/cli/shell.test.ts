@@ -3,11 +3,11 @@ import { syncBuiltinESMExports } from 'node:module';
 import os, { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
+import { setImmediate as turn } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { historyFile, openHistory } from '../../../../src/cli/commands/cli/history.ts';
 import { completeLine, runLines, runShell, type ShellContext } from '../../../../src/cli/commands/cli/shell.ts';
 import { platformHas } from '../../../support/platform.ts';
-import { turn } from '../../../support/text-client.ts';
 
 const KEYS = ['apple', 'avocado', 'bean', 'C:\\new', `it's`, 'item'];
 const keys = async (prefix: string) => KEYS.filter((key) => key.startsWith(prefix));

@@ -70,7 +70,7 @@ describe('raftkv import', () => {
     ['{"key":"b","value":"1"', 'the JSON object is incomplete'],
     ['{"key":"b","value":"1"},', 'invalid JSON at column 24'],
     ['[{"key":"b","value":"1"}]', 'expected an object, not an array'],
-    ['{"items":[', "convert each page with jq -c '.items[]'"],
+    ['{"items":[', "expected an item, not an HTTP listing; convert each page with jq -c '.items[]'"],
     ['{', 'an item must be on a single line'],
     ['null', 'expected an object'],
     ['{"key":"b"}', '"value" is missing'],

@@ -10,6 +10,7 @@ import { snapshotSaveCommand } from '../../../../src/cli/commands/snapshot/save.
 import { createVoterConfiguration, encodeConfiguration } from '../../../../src/raft/state/configuration.ts';
 import { fileDisk } from '../../../../src/storage/disk/disk.ts';
 import { writeSnapshotFile } from '../../../../src/storage/snapshots/writer.ts';
+import { untilDelivered } from '../../../support/loopback.ts';
 import { platformHas } from '../../../support/platform.ts';
 
 /** Tests `raftkv snapshot save` with unreliable connections and with standard output as the destination. */
@@ -104,7 +105,7 @@ describe('raftkv snapshot save', () => {
       for (let checks = 0; checks < 60; checks++) {
         await vi.advanceTimersByTimeAsync(1_000);
         // Let the response arrive.
-        for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
+        for (let turns = 0; turns < 20; turns++) await untilDelivered();
       }
     }
     expect(liveChecks).toBeGreaterThan(0);
