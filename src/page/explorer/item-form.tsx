@@ -30,12 +30,15 @@ export function ItemForm({
     dispatch({ kind: 'save' });
   }
 
+  /** Takes the shortcut before any field can act on it, so that what is saved is what was on screen. */
+  function saveOnShortcut(event: KeyboardEvent) {
+    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
+    event.stopPropagation();
+    save(event);
+  }
+
   return (
-    <form
-      class="editor"
-      onSubmit={save}
-      onKeyDown={(event) => event.key === 'Enter' && (event.ctrlKey || event.metaKey) && save(event)}
-    >
+    <form class="editor" onSubmit={save} onKeyDownCapture={saveOnShortcut}>
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
       <ValueField {...fieldProps} dispatch={dispatch} />
       {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'save', accepted: form.conflict })} />}
