@@ -53,7 +53,7 @@ it.skipIf(!hasBrowser)('fits the data page on a phone and a laptop, and contacts
   await checkLayout(page, 'binary');
   await follow(page, 'checkout');
   await see(page, '"currency": "EUR"');
-  await field(page).fill(CHECKOUT.replace('50', '40'));
+  await field(page).fill((await textOf(page)).replace('50', '40'));
   await press(page, 'Save');
   await see(page, /^Saved/);
   await checkLayout(page, 'item');

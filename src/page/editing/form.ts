@@ -1,5 +1,5 @@
 import { unescapeBytes } from '../store/bytes.ts';
-import { fromEditable, toEditable } from '../store/editable.ts';
+import { fromEditable, isSameEditable, toEditable } from '../store/editable.ts';
 import type { Item } from '../store/reads.ts';
 import { type Draft, type Form, NEW_ITEM, type Obstacle, type Save } from './state.ts';
 import { fieldsIn, isLock, withFields } from './versions.ts';
@@ -40,8 +40,7 @@ export function followStored(form: Form): Form {
 /** A field that has been typed back to what it was counts as untouched. */
 export function withoutRevertedFields(form: Form): Form {
   const { base, baseText, draft } = form;
-  const isSameValue = draft.value?.text === baseText.text && draft.value.notation === baseText.notation;
-  const value = isSameValue ? undefined : draft.value;
+  const value = draft.value && isSameEditable(draft.value, baseText) ? undefined : draft.value;
   const flags = draft.flags === `${base?.flags ?? 0}` ? undefined : draft.flags;
   return { ...form, draft: { ...draft, value, flags } };
 }
@@ -52,14 +51,21 @@ export function withFormatting(form: Form, formatsJson: boolean): Form {
   return { ...form, formatsJson, baseText: toEditable(base?.value ?? '', formatsJson), draft: { ...draft, value } };
 }
 
-/** Moves the saved fields from the draft to the base. Whatever was typed during the save remains a draft. */
+/**
+ * Moves the saved fields from the draft to the base. Whatever was typed during the save remains a draft. The text keeps
+ * its notation, even if the new bytes suggest another, because further typing and the editor's history rely on it.
+ */
 export function afterSave(form: Form, save: Save, result: Item): Form {
   const draft: Draft = Object.fromEntries(
     fieldsIn(form.draft)
       .filter((field) => form.draft[field] !== save.draft[field])
       .map((field) => [field, form.draft[field]]),
   );
-  return withBase({ ...form, draft }, withFields(form.base ?? result, fieldsIn(save.fields), result));
+  const next = withBase({ ...form, draft }, withFields(form.base ?? result, fieldsIn(save.fields), result));
+  // "Formatted" may have been switched during the save, which is no edit.
+  const shown = form.draft.value;
+  const isShownSaved = shown !== undefined && shown !== save.draft.value && fromEditable(shown) === save.fields.value;
+  return { ...next, baseText: isShownSaved ? shown : (save.draft.value ?? next.baseText) };
 }
 
 export function parseForm(formKey: string, { base, draft, stored }: Form, accepted: Save['accepted']): Save | Obstacle {

@@ -3,6 +3,7 @@ import type { Extension } from '@codemirror/state';
 import { EditorView, highlightSpecialChars, lineNumbers } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
 import { parser } from '@lezer/json';
+import { HIDDEN } from '../store/bytes.ts';
 
 /** What the editor and the view of a difference have in common. Their colors are the variables of `data.css`. */
 
@@ -40,7 +41,7 @@ export const JSON_SYNTAX: Extension = [
 
 export function commonExtensions(label: string): Extension {
   const attributes = EditorView.contentAttributes.of({ 'aria-label': label });
-  return [THEME, lineNumbers(), highlightSpecialChars(), EditorView.lineWrapping, attributes];
+  return [THEME, lineNumbers(), highlightSpecialChars({ addSpecialChars: HIDDEN }), EditorView.lineWrapping, attributes];
 }
 
 /** Outside a shadow root, CodeMirror would add a `<style>` element, which the content security policy blocks. */

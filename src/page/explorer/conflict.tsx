@@ -53,8 +53,8 @@ export function Conflict({
 function Difference({ stored, mine }: { stored: Bytes; mine: Editable }) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView | null>(null);
-  const { text, notation } = useSettled(mine);
-  const storedText = useMemo(() => toEditable(stored, notation === 'formatted').text, [stored, notation]);
+  const { text, formattedFrom } = useSettled(mine);
+  const storedText = useMemo(() => toEditable(stored, !!formattedFrom).text, [stored, formattedFrom]);
   useLayoutEffect(() => {
     view.current = host.current && mountView(host.current);
     return () => view.current?.destroy();

@@ -3,8 +3,9 @@ import { bytesText } from '../../base/format.ts';
 import type { Draft } from '../editing/state.ts';
 import type { FormView } from '../editing/view.ts';
 import { TextEditor } from '../editor/text-editor.ts';
-import { type Editable, fromEditable } from '../store/editable.ts';
-import { hexDump, isBinary, isJsonContainer } from '../store/formatting.ts';
+import { bytesOf, type Editable, fromEditable } from '../store/editable.ts';
+import { hexDump, isBinary } from '../store/formatting.ts';
+import { isJsonContainer, isOneLineJson } from '../store/json.ts';
 import type { Dispatch } from './use-editing.ts';
 import { useSettled } from './use-settled.ts';
 
@@ -20,19 +21,21 @@ const HEX_DUMP_BYTES = 4096;
 const NOTATION_HINTS = {
   lf: '',
   crlf: 'Lines end in CRLF, and are saved that way.',
-  escaped: 'This value has unprintable bytes: \\xNN stands for a byte, and \\\\ for a backslash.',
-  formatted: 'Shown formatted, and stored compact.',
+  escaped: 'This value has unprintable bytes: \\xNN stands for a byte.',
 };
 
 export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
   const { form, dispatch } = props;
-  const { value, formatsJson } = form;
+  const { value } = form;
   const settled = useSettled(value);
+  const isFormatted = !!value.formattedFrom;
+  const canFormat = useMemo(() => !!settled.formattedFrom || isJson(settled, isOneLineJson), [settled]);
   const { host, error } = useEditor(props, settled);
   const setFocus = (isFocused: boolean) => dispatch({ kind: 'focus', isFocused });
   // Not every browser reports that a removed element has lost the focus.
   useLayoutEffect(() => () => setFocus(false), []);
   const hints = [
+    isFormatted && 'JSON is shown formatted, and stored on one line with its own spacing.',
     NOTATION_HINTS[value.notation],
     value.hasBom && 'Its byte order mark is kept.',
     value.text.endsWith(' ') && 'The value ends in a space.',
@@ -47,19 +50,19 @@ export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
           <small class={warning ? 'danger' : ''} aria-live="polite">
             {warning || hints.filter(Boolean).join(' ')}
           </small>
-          {(value.notation === 'formatted' || !formatsJson) && (
+          {(isFormatted || canFormat) && (
             <button
               type="button"
-              aria-pressed={formatsJson}
-              disabled={formatsJson && error !== ''}
-              onClick={() => dispatch({ kind: 'format', formatsJson: !formatsJson })}
+              aria-pressed={isFormatted}
+              disabled={isFormatted && error !== ''}
+              onClick={() => dispatch({ kind: 'format', formatsJson: !isFormatted })}
             >
               Formatted
             </button>
           )}
         </footer>
       </div>
-      {settled.notation === 'escaped' && <HexDump value={settled} />}
+      {settled.notation === 'escaped' && !settled.formattedFrom && <HexDump value={settled} />}
     </>
   );
 }
@@ -93,8 +96,7 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly }: FieldProps, 
 }
 
 /** Converting a large binary value is slow, so the first character is checked before. */
-const isJson = (value: Editable) =>
-  /^\s*[[{]/.test(value.text) && isJsonContainer(value.notation === 'escaped' ? fromEditable(value) : value.text);
+const isJson = (value: Editable, test = isJsonContainer) => /^\s*[[{]/.test(value.text) && test(bytesOf(value));
 
 function HexDump({ value }: { value: Editable }) {
   // No byte takes more characters than its escape.

@@ -29,25 +29,35 @@ export const percentDecode = (text: string): Bytes => text.replace(/%([\da-f]{2}
  * Characters that are invisible or reorder the text around them. Tabs and line feeds are exempt, and so are joiners
  * after a non-ASCII character, which emoji and several scripts need.
  */
-const HIDDEN = /(?![\t\n]|(?<=\P{ASCII})\p{Join_Control})[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
-
-export const hasHiddenCharacters = (text: string): boolean => text.search(HIDDEN) >= 0;
+export const HIDDEN = /(?![\t\n]|(?<=\P{ASCII})\p{Join_Control})[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 const escapeAll = (bytes: Bytes): string => bytes.replace(/./gs, (byte) => `\\x${hexOf(byte)}`);
 
-/** Writes hidden characters and binary data as `\xNN`, and a backslash as `\\`. */
-export function escapeBytes(bytes: Bytes): string {
-  const doubled = bytes.replaceAll('\\', '\\\\');
-  const text = decodeUtf8(doubled);
-  return text?.replace(HIDDEN, (hidden) => escapeAll(encodeUtf8(hidden))) ?? doubled.replace(/[^\n -~]+/g, escapeAll);
+export const escapeHidden = (text: string): string => text.replace(HIDDEN, (hidden) => escapeAll(encodeUtf8(hidden)));
+
+function escapeUnprintable(bytes: Bytes): string {
+  const text = decodeUtf8(bytes);
+  return text === null ? bytes.replace(/[^\n -~]+/g, escapeAll) : escapeHidden(text);
 }
 
-/** A backslash that starts no escape stands for itself. */
+/**
+ * Writes hidden characters and binary data as `\xNN`. A backslash is escaped only where it would start such an escape,
+ * so that JSON or a Windows path means the same with and without escapes.
+ */
+export const escapeValue = (value: Bytes): string =>
+  escapeUnprintable(value.replace(/\\(?=x[\da-fA-F]{2})/g, escapeAll));
+
+export const unescapeValue = (text: string): Bytes =>
+  encodeUtf8(text).replace(/\\x([\da-fA-F]{2})/g, (_, hex: string) => byteOf(hex));
+
+/** The inverse of `keyText`. A backslash that starts no escape stands for itself. */
 export function unescapeBytes(text: string): Bytes {
   return encodeUtf8(text).replace(/\\\\|\\x([\da-fA-F]{2})/g, (_, hex?: string) => (hex ? byteOf(hex) : '\\'));
 }
 
-/** Formats a key or label on one line. It also escapes whitespace that would make two keys look the same. */
+/** Formats a key or label on one line, with `\\` for a backslash. It escapes whitespace that could go unnoticed. */
 export function keyText(key: Bytes): string {
-  return escapeBytes(key).replace(/^ | $|[^\S ]/g, (space) => escapeAll(encodeUtf8(space)));
+  return escapeUnprintable(key.replaceAll('\\', '\\\\')).replace(/^ | $|[^\S ]/g, (space) =>
+    escapeAll(encodeUtf8(space)),
+  );
 }

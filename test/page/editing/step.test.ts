@@ -83,6 +83,22 @@ it('keeps the old text as an edit if it is typed again during a save', async () 
   expect(scene.stored()?.value).toBe('100');
 });
 
+it('has no edit left if the formatting is switched during a save', async () => {
+  const { scene, run } = await open({ value: '[1, 2]' });
+  scene.type('[\n3\n]');
+  const says = await run({ kind: 'save' }, async () => scene.dispatch({ kind: 'format', formatsJson: false }));
+  expect({ says, text: scene.screen.form.value.text }).toEqual({ says: `Saved ${scene.key}.`, text: '[3]' });
+});
+
+it('keeps an edit to the spacing of JSON when it is shown formatted again', async () => {
+  const { scene, run } = await open({ value: '[1,2]' });
+  scene.dispatch({ kind: 'format', formatsJson: false });
+  scene.type('[1, 2]');
+  scene.dispatch({ kind: 'format', formatsJson: true });
+  await run({ kind: 'save' });
+  expect(scene.stored()?.value).toBe('[1, 2]');
+});
+
 it('ignores a read that predates its own write', async () => {
   const { scene, run } = await open();
   const late = await scene.poll();

@@ -2,7 +2,8 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { encodeUtf8, keyText, unescapeBytes } from '../../../src/page/store/bytes.ts';
 import { fromEditable, toEditable } from '../../../src/page/store/editable.ts';
-import { formatJson, ttlText } from '../../../src/page/store/formatting.ts';
+import { ttlText } from '../../../src/page/store/formatting.ts';
+import { formatJson } from '../../../src/page/store/json.ts';
 import { linkTo, parseRoute, routeOfSearch, SEPARATORS, searchTextOf } from '../../../src/page/store/route.ts';
 import { SEED } from '../../support/seed.ts';
 
@@ -40,7 +41,54 @@ it('keeps every token of JSON through formatting, and the spaces of any other te
     }),
     { seed: SEED },
   );
-  expect(fromEditable({ text: 'Closed today', notation: 'formatted' })).toBe('Closed today');
+  expect(fromEditable({ ...toEditable('{}', true), text: 'Closed today' })).toBe('Closed today');
+});
+
+it('keeps the backslashes of text that replaces any value', () => {
+  const text = '"C:\\\\new\\n\\\\\\"\\xyz"';
+  fc.assert(
+    fc.property(bytes, (value) => {
+      expect(fromEditable({ ...toEditable(`a${value}`), text })).toBe(text);
+    }),
+    RUNS,
+  );
+});
+
+it('formats one-line JSON with any spacing, and changes only the values that were edited', () => {
+  const space = fc.string({ unit: fc.constantFrom(' ', '\t'), maxLength: 2 });
+  const string = fc.constantFrom('', ', :', '\\"\\\\x41', '\xff', '\x7f', encodeUtf8('à\u00ad\u2028\u202e'));
+  const start = fc.constantFrom('', encodeUtf8('\ufeff'), '\n');
+  const end = fc.constantFrom('', '\n', '\r\n', '\r', ' \n\n');
+  fc.assert(
+    fc.property(fc.infiniteStream(space), string, start, end, (spaces, content, before, after) => {
+      const json = '_{_"a"_:_[_11_,_22_,_[_]_,_{_}_]_,_"b"_:_"?"_}_'.replace(/_/g, () => spaces.next().value);
+      const value = before + json.replace('?', content) + after;
+      const editable = toEditable(value, true);
+      const edit = (text: string) => text.replace('22', '33').replace('11', '22');
+      expect(editable.text.split('\n')).toHaveLength(9);
+      expect(fromEditable(editable)).toBe(value);
+      expect(fromEditable({ ...editable, text: edit(editable.text) })).toBe(edit(value));
+    }),
+    RUNS,
+  );
+});
+
+it.each([
+  ['{"a": 1}\n', '{"a": 1, "b": [2, {}]}\n'],
+  ['[1, 2]', '[{"a": 1}, 2]'],
+  ['{"a":[]}\r\n', '{"a":[1,2]}\r\n'],
+  ['{ "a" : 1, "b" : [1, 2] }', '{ "b" : [1, 2, 3], "c" : { "d" : {} } }'],
+  ['{"a":1,  "b" :2,"c":   3}', '{"new":0,  "a":1,  "b" :2,"c":   3}'],
+  ['{"x":0,"a":1,  "b" :2,"c":   [ 3 ]}', '{"a":1,  "b" :2,"c":   [ 3,4 ]}'],
+])('gives new JSON the spacing of %j', (original, edited) => {
+  expect(fromEditable({ ...toEditable(original, true), text: formatJson(edited) ?? '' })).toBe(edited);
+});
+
+it('keeps the spacing of a large array that is replaced by another', { tags: ['long'] }, () => {
+  const arrayOf = (length: number, step: number) =>
+    `[${Array.from({ length }, (_, i) => (i * step) % 997).join(', ')}]`;
+  const edited = arrayOf(100_001, 7);
+  expect(fromEditable({ ...toEditable(arrayOf(100_000, 3), true), text: edited })).toBe(edited);
 });
 
 it('does not take a folder with an asterisk for a pattern', () => {
