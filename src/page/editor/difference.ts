@@ -1,21 +1,41 @@
-import { unifiedMergeView } from '@codemirror/merge';
+import { uncollapseUnchanged, unifiedMergeView } from '@codemirror/merge';
 import { EditorState } from '@codemirror/state';
-import { commonExtensions } from './setup.ts';
+import { EditorView } from '@codemirror/view';
+import { escapeHidden } from '../store/bytes.ts';
+import { replaceText } from './place.ts';
+import { mountView } from './setup.ts';
 
 /** After this long, the comparison settles for a coarser result, so that typing stays fluent. */
 const COMPARISON_MS_MAX = 50;
 
-/** A read-only document that marks what saving `mine` would remove from `stored`, and add to it. */
-export function differenceOf(stored: string, mine: string): EditorState {
-  const marks = unifiedMergeView({
-    original: stored,
-    mergeControls: false,
-    gutter: false,
-    collapseUnchanged: { margin: 1, minSize: 3 },
-    diffConfig: { timeout: COMPARISON_MS_MAX },
-  });
-  return EditorState.create({
-    doc: mine,
-    extensions: [commonExtensions('Difference'), EditorState.readOnly.of(true), marks],
-  });
+/** A read-only document that marks what saving the user's text would remove from the stored one, and add to it. */
+export class DifferenceView {
+  readonly #view: EditorView;
+  /** The start of each run of unchanged lines that the user has expanded. */
+  #expanded: number[] = [];
+
+  constructor(host: HTMLElement) {
+    const listener = EditorView.updateListener.of(({ transactions }) => {
+      for (const effect of transactions.flatMap(({ effects }) => effects))
+        if (effect.is(uncollapseUnchanged)) this.#expanded.push(effect.value);
+    });
+    this.#view = mountView(host, 'Difference', [EditorState.readOnly.of(true), listener]);
+  }
+
+  /** Invisible characters are escaped, because CodeMirror does not mark them in deleted lines. */
+  show(stored: string, mine: string): void {
+    const marks = unifiedMergeView({
+      original: escapeHidden(stored),
+      mergeControls: false,
+      gutter: false,
+      collapseUnchanged: { margin: 1, minSize: 3 },
+      diffConfig: { timeout: COMPARISON_MS_MAX },
+    });
+    const follow = replaceText(this.#view, escapeHidden(mine), marks);
+    this.#view.dispatch({ effects: this.#expanded.splice(0).map((start) => uncollapseUnchanged.of(follow(start))) });
+  }
+
+  destroy(): void {
+    this.#view.destroy();
+  }
 }

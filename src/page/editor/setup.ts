@@ -4,6 +4,7 @@ import { EditorView, highlightSpecialChars, lineNumbers } from '@codemirror/view
 import { tags } from '@lezer/highlight';
 import { parser } from '@lezer/json';
 import { HIDDEN } from '../store/bytes.ts';
+import { REPLACEABLE } from './place.ts';
 
 /** What the editor and the view of a difference have in common. Their colors are the variables of `data.css`. */
 
@@ -18,7 +19,18 @@ const THEME = EditorView.theme({
   '& .cm-gutters': { color: 'var(--soft)', background: 'var(--paper)', borderColor: 'var(--rule)' },
   '.cm-lineNumbers .cm-gutterElement': { minWidth: '2.75em', padding: '0 0.6em' },
   '& .cm-panels': { color: 'var(--ink)', background: 'var(--paper)', borderColor: 'var(--rule)' },
-  '& .cm-search :is(input, button)': { color: 'inherit', background: 'none', font: 'inherit' },
+  '.cm-find': { display: 'flex', gap: '0.4em', padding: '0.3em' },
+  '.cm-find > *': {
+    padding: '0.15em 0.6em',
+    border: '1px solid var(--edge)',
+    borderRadius: '0.25rem',
+    font: 'inherit',
+    color: 'inherit',
+    background: 'none',
+  },
+  '.cm-find input': { flex: '1', minWidth: '0', background: 'var(--field)' },
+  '.cm-find :focus-visible': { outline: '2px solid var(--reads)', outlineOffset: '-2px' },
+  '& .cm-specialChar': { color: 'var(--alarm)' },
   '.cm-errorLine': { background: tint('alarm', 12), boxShadow: 'inset 2px 0 var(--alarm)' },
   '&.cm-merge-b .cm-deletedChunk': { background: tint('alarm', 10) },
   '&.cm-merge-b .cm-deletedChunk .cm-deletedText': { background: tint('alarm', 22), textDecoration: 'line-through' },
@@ -39,13 +51,16 @@ export const JSON_SYNTAX: Extension = [
   ),
 ];
 
-export function commonExtensions(label: string): Extension {
-  const attributes = EditorView.contentAttributes.of({ 'aria-label': label });
-  return [THEME, lineNumbers(), highlightSpecialChars({ addSpecialChars: HIDDEN }), EditorView.lineWrapping, attributes];
-}
-
 /** Outside a shadow root, CodeMirror would add a `<style>` element, which the content security policy blocks. */
-export function mountView(host: HTMLElement): EditorView {
+export function mountView(host: HTMLElement, label: string, extensions: Extension): EditorView {
   const root = host.attachShadow({ mode: 'open' });
-  return new EditorView({ root, parent: root });
+  const common = [
+    THEME,
+    REPLACEABLE,
+    lineNumbers(),
+    highlightSpecialChars({ addSpecialChars: HIDDEN }),
+    EditorView.lineWrapping,
+    EditorView.contentAttributes.of({ 'aria-label': label }),
+  ];
+  return new EditorView({ root, parent: root, extensions: [common, extensions] });
 }

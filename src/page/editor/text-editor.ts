@@ -1,9 +1,11 @@
 import { deleteCharBackwardStrict, history, historyKeymap, insertNewline, standardKeymap } from '@codemirror/commands';
 import { ensureSyntaxTree } from '@codemirror/language';
-import { search, searchKeymap } from '@codemirror/search';
 import { Compartment, EditorState } from '@codemirror/state';
 import { Decoration, EditorView, keymap } from '@codemirror/view';
-import { commonExtensions, JSON_SYNTAX, mountView } from './setup.ts';
+import { type Editable, isSameEditable } from '../store/editable.ts';
+import { replaceText } from './place.ts';
+import { onPageKeyDown, SEARCH } from './search.ts';
+import { JSON_SYNTAX, mountView } from './setup.ts';
 
 /** The default bindings of Enter and Backspace also change the spaces nearby, which may be data. */
 const KEYS = keymap.of([
@@ -11,8 +13,6 @@ const KEYS = keymap.of([
   { key: 'Backspace', run: deleteCharBackwardStrict, shift: deleteCharBackwardStrict },
   ...standardKeymap,
   ...historyKeymap,
-  // The browser's own search sees only the lines that are on screen.
-  ...searchKeymap,
 ]);
 
 /** How long the search for a syntax error may block the page. */
@@ -24,40 +24,43 @@ const errorMark = new Compartment();
 
 export class TextEditor {
   readonly #view: EditorView;
-  readonly #onInput: (text: string) => void;
-  #text: string | null = null;
-  /** A conflict's difference takes space from the editor, which would hide the line that is being typed. */
-  readonly #resizes = new ResizeObserver(() => {
-    if (this.#view.hasFocus) this.#view.dispatch({ scrollIntoView: true });
-  });
+  /** What the view holds. Null while its text is being replaced, which is no input. */
+  #value: Editable | null = null;
+  #height = 0;
+  readonly #resizes = new ResizeObserver(() => this.#keepCursorInView());
+  readonly #onPageKeyDown = (event: KeyboardEvent) => onPageKeyDown(this.#view, event);
 
-  constructor(host: HTMLElement, onInput: (text: string) => void) {
-    this.#view = mountView(host);
-    this.#onInput = onInput;
-    this.#resizes.observe(host);
+  /** @param onInput receives the typed text, in the notation of the value that was on screen */
+  constructor(host: HTMLElement, onInput: (value: Editable) => void) {
+    const listener = EditorView.updateListener.of(({ docChanged, state }) => {
+      if (!docChanged || this.#value === null) return;
+      this.#value = { ...this.#value, text: state.doc.toString() };
+      onInput(this.#value);
+    });
+    this.#view = mountView(host, 'Value', [KEYS, SEARCH, listener, options.of([]), errorMark.of([])]);
+    this.#resizes.observe(this.#view.scrollDOM);
+    addEventListener('keydown', this.#onPageKeyDown);
   }
 
-  /** Text that the user did not type resets the history. Otherwise, Ctrl+Z would revert another client's write. */
-  show(text: string): void {
-    if (text === this.#text) return;
-    this.#text = text;
-    const { state } = this.#view;
-    const listener = EditorView.updateListener.of((update) => {
-      if (!update.docChanged) return;
-      this.#text = update.state.doc.toString();
-      this.#onInput(this.#text);
-    });
-    const extensions = [
-      commonExtensions('Value'),
-      KEYS,
-      history(),
-      search({ literal: true }),
-      listener,
-      options.of(options.get(state) ?? []),
-      errorMark.of([]),
-    ];
-    const selection = { anchor: Math.min(state.selection.main.head, text.length) };
-    this.#view.setState(EditorState.create({ doc: text, selection, extensions }));
+  /**
+   * A value that the user did not type resets the history. Otherwise, Ctrl+Z would revert another client's write, or
+   * bring back text of another notation.
+   */
+  show(value: Editable): void {
+    if (this.#value && isSameEditable(value, this.#value)) return;
+    this.#value = null;
+    replaceText(this.#view, value.text, history());
+    this.#value = value;
+  }
+
+  /** A conflict's difference takes space from the editor, which would hide the line that is being typed. */
+  #keepCursorInView(): void {
+    const { hasFocus, state, scrollDOM } = this.#view;
+    const { top, height } = scrollDOM.getBoundingClientRect();
+    const cursor = hasFocus ? this.#view.coordsAtPos(state.selection.main.head) : null;
+    const wasInView = cursor !== null && cursor.bottom > top && cursor.top < top + this.#height;
+    this.#height = height;
+    if (wasInView) this.#view.dispatch({ scrollIntoView: true });
   }
 
   configure(isJson: boolean, isReadOnly: boolean): void {
@@ -85,6 +88,7 @@ export class TextEditor {
   }
 
   destroy(): void {
+    removeEventListener('keydown', this.#onPageKeyDown);
     this.#resizes.disconnect();
     this.#view.destroy();
   }

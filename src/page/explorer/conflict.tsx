@@ -1,8 +1,6 @@
-import type { EditorView } from '@codemirror/view';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { FormView } from '../editing/view.ts';
-import { differenceOf } from '../editor/difference.ts';
-import { mountView } from '../editor/setup.ts';
+import { DifferenceView } from '../editor/difference.ts';
 import type { Bytes } from '../store/bytes.ts';
 import { type Editable, toEditable } from '../store/editable.ts';
 import { useSettled } from './use-settled.ts';
@@ -52,14 +50,14 @@ export function Conflict({
 
 function Difference({ stored, mine }: { stored: Bytes; mine: Editable }) {
   const host = useRef<HTMLDivElement>(null);
-  const view = useRef<EditorView | null>(null);
+  const view = useRef<DifferenceView | null>(null);
   const { text, formattedFrom } = useSettled(mine);
   const storedText = useMemo(() => toEditable(stored, !!formattedFrom).text, [stored, formattedFrom]);
   useLayoutEffect(() => {
-    view.current = host.current && mountView(host.current);
+    view.current = host.current && new DifferenceView(host.current);
     return () => view.current?.destroy();
   }, []);
-  useLayoutEffect(() => view.current?.setState(differenceOf(storedText, text)), [storedText, text]);
+  useLayoutEffect(() => view.current?.show(storedText, text), [storedText, text]);
   return (
     <figure>
       <div ref={host} class="code" />

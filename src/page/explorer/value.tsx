@@ -71,17 +71,17 @@ export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
 function useEditor({ form: { value, baseText }, edit, isReadOnly }: FieldProps, settled: Editable) {
   const host = useRef<HTMLDivElement>(null);
   const editor = useRef<TextEditor | null>(null);
-  const onInput = useRef((_: string) => {});
-  onInput.current = (text) => edit({ value: { ...value, text } });
+  const latestEdit = useRef(edit);
+  latestEdit.current = edit;
   const wasJson = useMemo(() => isJson(baseText), [baseText]);
   const isValid = useMemo(() => isJson(settled), [settled]);
   const expectsJson = wasJson || isValid || /^\s*\{\s*"/.test(settled.text);
   const [error, setError] = useState('');
   useLayoutEffect(() => {
-    editor.current = host.current && new TextEditor(host.current, (text) => onInput.current(text));
+    editor.current = host.current && new TextEditor(host.current, (typed) => latestEdit.current({ value: typed }));
     return () => editor.current?.destroy();
   }, []);
-  useLayoutEffect(() => editor.current?.show(value.text), [value]);
+  useLayoutEffect(() => editor.current?.show(value), [value]);
   useLayoutEffect(() => editor.current?.configure(expectsJson, isReadOnly), [expectsJson, isReadOnly]);
   useLayoutEffect(() => {
     if (isValid || !expectsJson) return setError('');
