@@ -114,8 +114,12 @@ type Write = { readonly intent: Intent; readonly attempt: number } & (
   | { readonly phase: 'committing'; readonly change: Change; readonly sentAtMs: number; readonly delay?: string }
 );
 
-/** An intent that waits for the user's confirmation. */
-export type Question = Delete | Break | { readonly kind: 'encoded'; readonly save: Save; readonly flags: number };
+/** An action that waits for the user's confirmation. */
+export type Question =
+  | Delete
+  | Break
+  | { readonly kind: 'encoded'; readonly save: Save; readonly flags: number }
+  | { readonly kind: 'discard'; readonly key: Bytes };
 
 /** Why the page has changed nothing. */
 export type Obstacle =

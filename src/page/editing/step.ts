@@ -65,7 +65,7 @@ export function step(state: State, event: Event, nowMs: number): Step {
     case 'break':
       return ask(state, event);
     case 'confirm':
-      return question ? begin(state, intentOf(question, event.flags)) : { state };
+      return question ? confirm(state, question, event.flags) : { state };
     case 'cancel':
       return { state: { ...state, question: null } };
     case 'undo':
@@ -123,7 +123,7 @@ function stepForm(state: State, key: Bytes, event: FormEvent): Step {
     case 'edit':
       return { state: update(moveOn(state), key, { draft: { ...form.draft, ...event.draft } }) };
     case 'discard':
-      return { state: state.write ? state : update(moveOn(state), key, { draft: {} }) };
+      return ask(state, { kind: 'discard', key });
     case 'save': {
       const save = parseForm(key, form, event.accepted ?? null);
       if (typeof save !== 'string') return begin(state, save);
@@ -143,9 +143,16 @@ function stepForm(state: State, key: Bytes, event: FormEvent): Step {
 
 const ask = (state: State, question: Question): Step => ({ state: state.write ? state : { ...state, question } });
 
-function intentOf(question: Question, flags: number | undefined): Intent {
-  if (question.kind !== 'encoded') return question;
-  return { ...question.save, fields: { ...question.save.fields, flags: flags ?? question.flags } };
+function confirm(state: State, question: Question, flags: number | undefined): Step {
+  switch (question.kind) {
+    case 'delete':
+    case 'break':
+      return begin(state, question);
+    case 'encoded':
+      return begin(state, { ...question.save, fields: { ...question.save.fields, flags: flags ?? question.flags } });
+    case 'discard':
+      return { state: update(moveOn({ ...state, question: null }), question.key, { draft: {} }) };
+  }
 }
 
 function begin(state: State, intent: Intent): Step {

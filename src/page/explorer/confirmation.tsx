@@ -73,6 +73,12 @@ function wordingOf(question: Question): { title: string; body: ComponentChildren
           </>
         ),
       };
+    case 'discard':
+      return {
+        title: `Discard your edit to ${keyText(question.key) || 'the new item'}?`,
+        action: 'Discard',
+        body: <p>What you have typed is not stored, and cannot be brought back.</p>,
+      };
     case 'encoded':
       return {
         title: `Replace the encoded value of ${keyText(question.save.key)}?`,

@@ -59,6 +59,7 @@ export class User {
     this.#scene.dispatch(kind === 'overwrite' ? { kind: 'save', accepted: form.conflict } : { kind });
     if (isBusy) return;
     if (kind === 'discard') {
+      this.#scene.dispatch({ kind: 'confirm' });
       this.#edits = {};
       return;
     }
