@@ -41,7 +41,7 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     await press(page, 'Overwrite with my version');
     await see(page, 'Saved race.');
     expect((await site.get('race'))?.value).toBe('mine');
-    await site.set('race', 'later');
+    await page.route('**/transactions?*', (route) => site.set('race', 'later').then(() => route.continue()));
     await press(page, 'Undo');
     await see(page, 'Nothing was changed');
     expect((await site.get('race'))?.value).toBe('later');

@@ -86,8 +86,15 @@ function planUndo(undo: Undo, stored: Item | null, isBusy: boolean, nowMs: numbe
   return isTtlOnly ? change({ ttl }, true) : change({ value, flags, ttl });
 }
 
+/** Updates an undo with what a read has shown. */
+export function reviseUndo(undo: Undo, stored: Item | null, nowMs: number): Undo {
+  const next = planUndo(undo, stored, false, nowMs);
+  const obstacle = next.kind === 'stop' ? next.obstacle : null;
+  return { ...undo, isSuperseded: isSuperseded(undo, stored, nowMs), obstacle };
+}
+
 /** Whether another client has written or deleted the item since the change. Expiring on time is nobody's write. */
-export function isSuperseded(undo: Undo, stored: Item | null, nowMs: number): boolean {
+function isSuperseded(undo: Undo, stored: Item | null, nowMs: number): boolean {
   const { result } = undo;
   if (undo.isSuperseded) return true;
   return result && !stored ? !mayHaveExpired(result, nowMs) : stored?.cas !== result?.cas;

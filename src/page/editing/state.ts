@@ -97,6 +97,8 @@ export interface Undo {
   readonly result: Item | null;
   /** A read has shown that another client has written the item since. */
   readonly isSuperseded: boolean;
+  /** What would stop the undo, as of the last read. */
+  readonly obstacle: Obstacle | null;
 }
 
 /** One attempt to carry out an intent. */

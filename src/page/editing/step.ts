@@ -13,7 +13,7 @@ import {
   withFormatting,
   withoutRevertedFields,
 } from './form.ts';
-import { isSuperseded, plan } from './plan.ts';
+import { plan, reviseUndo } from './plan.ts';
 import {
   type Change,
   type Event,
@@ -110,7 +110,7 @@ function open(state: State, openKey: Bytes | null): State {
 function observe(state: State, key: Bytes, stored: Item | null, nowMs: number): State {
   const { undo } = state;
   const next = update(state, key, { stored });
-  return undo?.key === key ? { ...next, undo: { ...undo, isSuperseded: isSuperseded(undo, stored, nowMs) } } : next;
+  return undo?.key === key ? { ...next, undo: reviseUndo(undo, stored, nowMs) } : next;
 }
 
 function stepForm(state: State, key: Bytes, event: FormEvent): Step {
@@ -222,7 +222,7 @@ function showResult(state: State, intent: Intent, stored: Item | null): State {
 /** A restored lock would have a token that its holder does not know, and a blind write replaced an unknown version. */
 function undoOf({ kind, key }: Intent, change: Change, result: Item | null): State['undo'] {
   if (kind === 'break' || kind === 'undo' || change.isBlind) return null;
-  return { kind: 'undo', key, change, result, isSuperseded: false };
+  return { kind: 'undo', key, change, result, isSuperseded: false, obstacle: null };
 }
 
 function finish(state: State, intent: Intent, notice: Notice | null): Step {

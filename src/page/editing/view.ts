@@ -26,7 +26,7 @@ export function view(state: State) {
     isBusy: write !== null,
     canStopWaiting: write?.phase === 'committing' && write.delay !== undefined,
     // Next to a draft, Undo would seem to refer to the typing.
-    canUndo: undo !== null && !write && (notice?.kind === 'applied' || (undo.key === openKey && !hasDraft)),
+    canUndo: undo?.obstacle === null && !write && (notice?.kind === 'applied' || (undo.key === openKey && !hasDraft)),
   };
 }
 
@@ -98,6 +98,8 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
       : state.undo?.isSuperseded && 'Another client has written it since.',
     hasLostTtl && 'It no longer expires, so set a TTL if it needs one.',
     isBlind && `The item was too busy to keep its previous version here. To revert it, ${UNDO_COMMAND}.`,
+    state.undo?.obstacle === 'superseded' && `To revert your change anyway, ${UNDO_COMMAND} with \`--force\`.`,
+    state.undo?.obstacle === 'expired' && OBSTACLE_TEXTS.expired(keyText(key)),
   ];
   return sentences.filter(Boolean).join(' ');
 }

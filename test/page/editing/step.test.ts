@@ -75,6 +75,29 @@ it('undoes a deletion with the remaining TTL, unless the item would have expired
   expect(await deleteAndUndo()).toContain('would have expired');
 });
 
+it.each([
+  [{ value: { text: '0', notation: 'lf' } }, { op: 'incr' }, false],
+  [{ ttl: '60' }, { op: 'touch', ttl: 500 }, false],
+  [{ ttl: '60' }, { op: 'incr' }, true],
+] as const)('offers to undo %j after %j only if that works', async (draft, operation, works) => {
+  const { scene, run } = await open();
+  scene.dispatch({ kind: 'edit', draft });
+  await run({ kind: 'save' });
+  await scene.writeAsOther(operation);
+  const namesCommand = (await run(await scene.poll())).includes('raftkv undo');
+  expect({ canUndo: scene.screen.canUndo, namesCommand }).toEqual({ canUndo: works, namesCommand: !works });
+  expect(await run({ kind: 'undo' })).toMatch(works ? /^Undid/ : /^Nothing was changed/);
+});
+
+it('stops offering to undo a deletion once the item would have expired', async () => {
+  const { scene, run } = await open({ ttl: 60 });
+  scene.dispatch({ kind: 'delete' });
+  await run({ kind: 'confirm' });
+  scene.wait(61);
+  expect(await run(await scene.poll())).toContain('would have expired');
+  expect(scene.screen.canUndo).toBe(false);
+});
+
 it('keeps the old text as an edit if it is typed again during a save', async () => {
   const { scene, run } = await open();
   scene.type('1000');
