@@ -1,5 +1,6 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { keyText } from '../store/bytes.ts';
+import { covers } from '../store/identity.ts';
 import { EMPTY_LISTING, type Listing, readListing, rowCount, startListing } from '../store/reads.ts';
 import { linkTo, type Route } from '../store/route.ts';
 import { Breadcrumbs, KeyList } from './key-list.tsx';
@@ -42,13 +43,8 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
       <div class="results">
         {rows > 0 &&
           (isLocks ? <LockTable {...props} locks={listing.locks} /> : <KeyList route={route} listing={listing} />)}
-        {polled.state === 'denied' && !isLocks && (
-          <p class="note">
-            <WiderSearch route={route} />
-          </p>
-        )}
         {rows === 0 && isComplete && (
-          <p class="note">{hasPrevious ? 'There are no more after the previous page.' : <NoRows route={route} />}</p>
+          <p class="note">{hasPrevious ? 'There are no more after the previous page.' : <NoRows {...props} />}</p>
         )}
       </div>
       {(hasNext || hasPrevious) && (
@@ -65,13 +61,14 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
   );
 }
 
-function NoRows({ route }: { route: Route }) {
+function NoRows({ route, identity }: PageProps) {
   const { view, prefix, match } = route;
   if (view === 'locks') return <>No locks are held{prefix && ' under this prefix'}.</>;
   if (prefix === '' && match === '') return <>There are no items.</>;
+  const subject = covers(identity.grants.read, '') ? 'No key' : 'No key that you can read';
   return (
     <>
-      No key {match ? 'matches this pattern' : 'starts with this prefix'}. <WiderSearch route={route} />
+      {subject} {match ? 'matches this pattern' : 'starts with this prefix'}. <WiderSearch route={route} />
     </>
   );
 }

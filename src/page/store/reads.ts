@@ -64,6 +64,8 @@ function itemOf({ key, keyBase64, value, valueBase64, ...metadata }: ListedItem)
 export function startListing({ view, prefix, match, separator }: Route, readable: readonly Bytes[]): Listing {
   const start = match === '' ? prefix : match.replace(/\*.*/s, '');
   const granted = covers(readable, start) ? [] : readable.filter((each) => each.startsWith(start));
+  // The search field takes any text, such as the middle of a key, so a prefix without a grant is not an error.
+  if (view !== 'locks' && readable.length > 0 && granted.length === 0 && !covers(readable, start)) return EMPTY_LISTING;
   if (granted.length > 0 && view !== 'locks' && match === '' && separator !== '')
     return { ...EMPTY_LISTING, folders: granted };
   const filter = match === '' ? separator && `&separator=${separator}` : `&match=${percentEncode(match)}`;
