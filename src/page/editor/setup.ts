@@ -29,6 +29,7 @@ const THEME = EditorView.theme({
     background: 'none',
   },
   '.cm-find input': { flex: '1', minWidth: '0', background: 'var(--field)' },
+  '.cm-find button': { fontSize: '0.8125rem' },
   '.cm-find :focus-visible': { outline: '2px solid var(--reads)', outlineOffset: '-2px' },
   '& .cm-specialChar': { color: 'var(--alarm)' },
   '.cm-errorLine': { background: tint('alarm', 12), boxShadow: 'inset 2px 0 var(--alarm)' },

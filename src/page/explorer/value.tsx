@@ -21,7 +21,7 @@ const HEX_DUMP_BYTES = 4096;
 const NOTATION_HINTS = {
   lf: '',
   crlf: 'Lines end in CRLF, and are saved that way.',
-  escaped: 'This value has unprintable bytes: \\xNN stands for a byte.',
+  escaped: 'In this value, \\xNN stands for a byte.',
 };
 
 export function ValueField(props: FieldProps & { dispatch: Dispatch }) {

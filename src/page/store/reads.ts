@@ -63,9 +63,10 @@ function itemOf({ key, keyBase64, value, valueBase64, ...metadata }: ListedItem)
 /** A node refuses a listing that reaches beyond the user's prefixes, so that becomes one listing for each of them. */
 export function startListing({ view, prefix, match, separator }: Route, readable: readonly Bytes[]): Listing {
   const start = match === '' ? prefix : match.replace(/\*.*/s, '');
-  const granted = covers(readable, start) ? [] : readable.filter((each) => each.startsWith(start));
+  const isCovered = covers(readable, start);
+  const granted = isCovered ? [] : readable.filter((each) => each.startsWith(start));
   // The search field takes any text, such as the middle of a key, so a prefix without a grant is not an error.
-  if (view !== 'locks' && readable.length > 0 && granted.length === 0 && !covers(readable, start)) return EMPTY_LISTING;
+  if (view !== 'locks' && readable.length > 0 && !isCovered && granted.length === 0) return EMPTY_LISTING;
   if (granted.length > 0 && view !== 'locks' && match === '' && separator !== '')
     return { ...EMPTY_LISTING, folders: granted };
   const filter = match === '' ? separator && `&separator=${separator}` : `&match=${percentEncode(match)}`;
