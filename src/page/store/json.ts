@@ -49,6 +49,8 @@ export function respaceJson(text: string, original: string): string | null {
   if (!isJsonContainer(text)) return null;
   const [tokens, oldTokens] = [tokensOf(text), tokensOf(original)];
   const spaces = original.split(TOKEN);
+  // A line that was typed or pasted has its own spacing. Only an empty container is on one line when formatted.
+  if (tokens.length > 2 && isOneLineJson(text)) return spaces[0] + text.trim() + spaces.at(-1);
   const usual = usualSpaces(oldTokens, spaces);
   const origins = originsOf(tokens, oldTokens);
   const spaced = tokens.map((token, at) => {

@@ -84,11 +84,15 @@ it.each([
   expect(fromEditable({ ...toEditable(original, true), text: formatJson(edited) ?? '' })).toBe(edited);
 });
 
+it('keeps the spacing of a line that is pasted over formatted JSON, and the ending of the value', () => {
+  expect(fromEditable({ ...toEditable('{"a":1}\r\n', true), text: '{"a": 2, "b":3}' })).toBe('{"a": 2, "b":3}\r\n');
+});
+
 it('keeps the spacing of a large array that is replaced by another', { tags: ['long'] }, () => {
   const arrayOf = (length: number, step: number) =>
     `[${Array.from({ length }, (_, i) => (i * step) % 997).join(', ')}]`;
   const edited = arrayOf(100_001, 7);
-  expect(fromEditable({ ...toEditable(arrayOf(100_000, 3), true), text: edited })).toBe(edited);
+  expect(fromEditable({ ...toEditable(arrayOf(100_000, 3), true), text: formatJson(edited) ?? '' })).toBe(edited);
 });
 
 it('does not take a folder with an asterisk for a pattern', () => {
