@@ -21,9 +21,10 @@ const scrollerOf = (editor: Locator) => editor.locator('..');
 async function scroll(editor: Locator, pixels: number) {
   await scrollerOf(editor).evaluate((scroller, by) => scroller.scrollBy(0, by), pixels);
   await untilDrawn(editor.page());
+  expect(await scrollerOf(editor).evaluate(({ scrollTop }) => scrollTop)).toBeGreaterThan(pixels / 2);
 }
 
-/** Returns the first key that is in view, and its distance from the top, without the fraction of a line. */
+/** Returns the key on the first line that is in view, and that line's distance from the top. */
 async function placeIn(editor: Locator) {
   await untilDrawn(editor.page());
   return scrollerOf(editor).evaluate((scroller) => {

@@ -18,6 +18,7 @@ export function replaceText(view: EditorView, text: string, extensions: Extensio
   const { doc, selection } = view.state;
   const follow = trackPositions(doc, Text.of(text.split('\n')));
   const scroll = view.scrollSnapshot();
+  const isScrolled = view.scrollDOM.scrollTop > 0;
   // The view scrolls with its top line, so no change may span the start of that line.
   const top = doc.lineAt(scroll.value.range.head).from;
   const [old, nextTop] = [doc.toString(), follow(top)];
@@ -30,6 +31,8 @@ export function replaceText(view: EditorView, text: string, extensions: Extensio
     selection: EditorSelection.single(follow(selection.main.anchor), follow(selection.main.head)),
     effects: perText.reconfigure([]),
   });
-  view.dispatch({ effects: [perText.reconfigure(extensions), scroll.map(changes) ?? scroll] });
+  // Restoring takes until the next frame, and would cancel the first scrolling in a value that has just been opened.
+  const restore = isScrolled ? scroll.map(changes) : undefined;
+  view.dispatch({ effects: [perText.reconfigure(extensions), ...(restore ? [restore] : [])] });
   return follow;
 }
