@@ -93,10 +93,20 @@ describe.skipIf(!hasBrowser)(`the data page's editor (skipped without ${CHROMIUM
     ['json.dumps', '{"a": 17, "b": [1, {}], "c": "x, y:z"}'],
     ['jq -c', '{"a":17,"b":[1,{}],"c":"x, y:z"}\n'],
     ['a BOM and CRLF', '\ufeff{"a": 17, "b": [1, {}], "c": "x, y:z"}\r\n'],
-    ['irregular spacing', ' { "a" :\t17,"b":  [1 , { } ], "c":"x, y:z"}  \n\n'],
+    ['padded brackets', '{ "a" : 17, "b" : [ 1, { } ], "c" : "x, y:z" }'],
   ])('formats JSON with the spacing of %s, and keeps that spacing', async (_, value) => {
     const { page, storedText } = await open(value);
     expect(await textOf(page)).toBe(JSON.stringify({ a: 17, b: [1, {}], c: 'x, y:z' }, null, 2));
+    await typeOver(page, '17', '180');
+    await save(page);
+    expect(await storedText()).toBe(value.replace('17', '180'));
+  });
+
+  it('formats irregularly spaced JSON on request, and keeps every space', async () => {
+    const value = ' { "a" :\t17,"b":  [1 , { } ], "c":"x, y:z"}  \n\n';
+    const { page, storedText } = await open(value);
+    await press(page, 'Formatted');
+    expect(await textOf(page)).toBe(JSON.stringify(JSON.parse(value), null, 2));
     await typeOver(page, '17', '180');
     await save(page);
     expect(await storedText()).toBe(value.replace('17', '180'));

@@ -15,7 +15,7 @@ export const EMPTY_FORM: Form = {
   baseText: toEditable(''),
   draft: {},
   isFocused: false,
-  formatsJson: true,
+  formatsJson: 'ifRegular',
 };
 
 export const isEdited = ({ draft }: Form): boolean => Object.values(draft).some((typed) => typed !== undefined);

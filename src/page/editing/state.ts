@@ -1,6 +1,6 @@
 import type { Bytes } from '../store/bytes.ts';
 import type { Outcome } from '../store/commit.ts';
-import type { Editable } from '../store/editable.ts';
+import type { Editable, FormatsJson } from '../store/editable.ts';
 import type { Item, Lock } from '../store/reads.ts';
 
 /** The state, inputs and outputs of the editing state machine. Start reading at `step.ts`. */
@@ -40,7 +40,7 @@ export interface Form {
   readonly baseText: Editable;
   readonly draft: Draft;
   readonly isFocused: boolean;
-  readonly formatsJson: boolean;
+  readonly formatsJson: FormatsJson;
 }
 
 /** Only the fields that the user has changed, as typed. */

@@ -1,5 +1,5 @@
 import { type Bytes, decodeUtf8, encodeUtf8, escapeValue, unescapeValue } from './bytes.ts';
-import { formatJson, isOneLineJson, respaceJson } from './json.ts';
+import { formatJson, hasRegularSpacing, isOneLineJson, respaceJson } from './json.ts';
 
 /** A value as the text of an editor, with what it takes to convert that text back to the same bytes. */
 export interface Editable {
@@ -12,6 +12,9 @@ export interface Editable {
   readonly formattedFrom?: Bytes;
 }
 
+/** Whether to format one-line JSON. `ifRegular` leaves spacing that someone has chosen by hand in view. */
+export type FormatsJson = boolean | 'ifRegular';
+
 const BOM = encodeUtf8('\ufeff');
 
 /**
@@ -20,10 +23,11 @@ const BOM = encodeUtf8('\ufeff');
  */
 const NEEDS_ESCAPES = /(?![\t\n])[\p{Cc}\ufeff\u202d\u202e]/u;
 
-export function toEditable(value: Bytes, formatsJson = false): Editable {
+export function toEditable(value: Bytes, formatsJson: FormatsJson = false): Editable {
   const hasBom = value.startsWith(BOM);
   const content = hasBom ? value.slice(BOM.length) : value;
-  const formatted = formatsJson && isOneLineJson(content) && formatJson(content);
+  const isFormatted = formatsJson && isOneLineJson(content) && (formatsJson === true || hasRegularSpacing(content));
+  const formatted = isFormatted && formatJson(content);
   return { ...textOf(formatted || content), ...(hasBom && { hasBom }), ...(formatted && { formattedFrom: content }) };
 }
 

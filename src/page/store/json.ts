@@ -64,6 +64,13 @@ export function respaceJson(text: string, original: string): string | null {
   return spaced.join('') + spaces.at(-1);
 }
 
+/** Whether all gaps of one kind have the same white space, as in the output of any JSON library. */
+export function hasRegularSpacing(json: string): boolean {
+  const [tokens, spaces] = [tokensOf(json), json.split(TOKEN)];
+  const usual = usualSpaces(tokens, spaces);
+  return tokens.every((_, at) => at === 0 || spaces[at] === usual.get(gapBefore(tokens, at).kind));
+}
+
 /** The gap between two tokens belongs to one of them, which is punctuation. Its kind has `_` in place of the gap. */
 function gapBefore(tokens: readonly string[], at: number): { kind: string; owner: number } {
   const [previous, next] = [tokens[at - 1], tokens[at]];
