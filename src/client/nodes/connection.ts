@@ -272,6 +272,9 @@ export class Connection<Request> {
       else this.#settings.clock.endOfIteration(this.#flush);
     }
     socket.write(bytes);
+    // On a slow link, a full packet takes longer than a probe. The connection would be taken for dropped, and the whole
+    // burst resent. Alone, the first request is answered in time.
+    if (wasIdle && this.#mayBeDropped && this.#events.waitsForDisk) this.#flush();
     if (this.#isStreamIdle) this.#slowResponseTimer.restart();
     this.#isStreamIdle = false;
     if (wasIdle) this.#resetTimers();

@@ -208,3 +208,10 @@ it('large writes among small ones succeed again after a burst', async () => {
   const failed = flows.flatMap(({ calls }) => calls).filter(({ status }) => status !== 'done');
   expect(Math.max(...failed.map(({ madeAtMs }) => madeAtMs))).toBeLessThan(1_000 + 1.5 * 1_000);
 });
+
+it('a burst that leaves an idle connection in slow packets is sent once', async () => {
+  const burst = arrivals('a', 'add', 60, 0, { burst: 60, startMs: 1_000 });
+  const environment = { link: linkOf(1.4, 0.69), sharesLink: true };
+  const [afterPause, atOnce] = [await run([burst], environment), await run([{ ...burst, startMs: 0 }], environment)];
+  expect(afterPause.slowestMs).toBeLessThan(1.2 * (atOnce.slowestMs ?? 0));
+});

@@ -340,6 +340,14 @@ export const backlogMutants: readonly Mutant[] = [
     test: SEND_TIME,
   },
   {
+    name: 'slow-packet-taken-for-drop',
+    fault: 'resends a burst whose first packet takes longer than a probe, as 1.2.0 and 1.3.0 did',
+    file: 'client/nodes/connection.ts',
+    find: 'wasIdle && this.#mayBeDropped && this.#events.waitsForDisk',
+    replace: 'false',
+    finding: 'clients-335.json',
+  },
+  {
     name: 'turn-awaits-response',
     fault: 'lets queued transactions take two round trips each, so that their backlog sustains itself',
     file: 'client/transaction.ts',
