@@ -7,7 +7,6 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { programSchema } from '../sim/comparison/program-schema.ts';
 import { fleetSchema } from '../sim/fleets/fleet.ts';
@@ -49,12 +48,6 @@ export function readFinding(path: string): Finding {
   } catch (error) {
     throw new Error(`${path} is not a saved finding: ${error instanceof z.ZodError ? z.prettifyError(error) : error}`);
   }
-}
-
-/** Whether exactly this program or fleet is saved as known. `npm run findings` then judges it, by `triage.ts`. */
-export function isKnown(generated: object, folder = KNOWN): boolean {
-  const findings = listFindings(folder).map(readFinding);
-  return findings.flatMap(Object.values).some((saved) => isDeepStrictEqual(saved, generated));
 }
 
 /** Returns the path of the new file. */

@@ -1,6 +1,5 @@
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { isKnown } from '../../explore/findings.ts';
 import { bundleSimulator } from '../bundle.ts';
 import { root } from '../mutants/patched.ts';
 import { CURRENT } from '../release-bundle.ts';
@@ -9,7 +8,6 @@ import { outsideMicrotask } from '../seeds.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
 import { runSeeds } from '../workers.ts';
 import { bundleFleetBuilds } from './builds.ts';
-import { fleetOf } from './fleet.ts';
 import { loadFleets } from './run.ts';
 
 /**
@@ -56,10 +54,6 @@ async function runMany(): Promise<void> {
 function report({ seed, violation, counts }: RunResult): void {
   for (const [name, count] of Object.entries({ seeds: 1, ...counts })) totals[name] = (totals[name] ?? 0) + count;
   if (violation === null) return;
-  if (options.seed === undefined && isKnown(fleetOf(seed))) {
-    console.log(`seed ${seed} is a known finding, which \`npm run findings -- known\` checks`);
-    return;
-  }
   failedSeeds.push(seed);
   console.log(`seed ${seed} FAILED:\n${violation.message.replace(/^/gm, '  ')}\n`);
 }
