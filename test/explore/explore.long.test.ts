@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { allMutants, patched } from '../sim/mutants/all-mutants.ts';
 import { root, writeSources } from '../sim/mutants/patched.ts';
+import { checkOut } from '../sim/release-bundle.ts';
 import { listFindings } from './findings.ts';
 
 let clone: string;
@@ -86,4 +87,33 @@ it.each([
   cpSync(known.replace('/known/', '/fixed/'), known);
   const status = verdict.includes('blocks') ? 1 : 0;
   expect(run('findings', '--as-found', known)).toMatchObject({ status, stdout: expect.stringContaining(verdict) });
+});
+
+it('a known finding is worse if the client then rejects every call for a minute', () => {
+  // With the source of 1.3.0, this program has writes that are resent twice and then time out.
+  const known = join(clone, 'test/explore/known/clients-335.json');
+  cpSync(known.replace('/known/', '/fixed/'), known);
+  rmSync(join(clone, 'src'), { recursive: true });
+  cpSync(join(checkOut('1.3.0', 'src'), 'src'), join(clone, 'src'), { recursive: true });
+  const insertAfter = (file: string, anchor: string, code: string) => {
+    const path = join(clone, file);
+    const source = readFileSync(path, 'utf8');
+    expect(source).toContain(anchor);
+    writeFileSync(path, source.replace(anchor, `${anchor} ${code}`));
+  };
+  const failover = 'src/client/nodes/failover.ts';
+  insertAfter('src/client/nodes/call.ts', '#attemptCount = 0;', 'get attempts() { return this.#attemptCount; }');
+  insertAfter(failover, '#hasFailedSinceServed = false;', '#rejectsUntilMs = 0;');
+  insertAfter(
+    failover,
+    'this.#dispatcher.recordExpiry(call);',
+    'if (call.changesData && call.attempts > 2) this.#rejectsUntilMs = this.#settings.clock.monotonicMs() + 60_000;',
+  );
+  insertAfter(
+    failover,
+    'const { signal } = options;',
+    "if (this.#settings.clock.monotonicMs() < this.#rejectsUntilMs) return Promise.reject(notDoneError('no', 'BACKLOG'));",
+  );
+  const stdout = expect.stringMatching(/against 30510c61, flow \w has \d+ failed calls instead of/);
+  expect(run('findings', known)).toMatchObject({ status: 1, stdout });
 });

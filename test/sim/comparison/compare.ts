@@ -22,7 +22,7 @@ import { execute, isFlawless, type Outcome } from './execute.ts';
 import { findCollapse } from './goodput.ts';
 import { formatProgram, type Program, programOf } from './program.ts';
 import { findLastingOverload } from './recovery.ts';
-import { findRegressions } from './rule.ts';
+import { findRegressions, findRegressionsOrMoreFailures } from './rule.ts';
 import { type Contest, confirmFindings, programUnder } from './schedules.ts';
 
 /** If this release is among the references, it is every other client of a mixed fleet. It knows no lock queues. */
@@ -87,13 +87,14 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
 
   /**
    * Searches harder than `runSeed`, so that a change of timing does not pass for a fix.
-   * @param against the references from which a regression counts; all by default
+   * @param baselines if given, only these references count, and no flow may fail more calls than with them
    */
-  function replay(program: Program, against?: readonly string[]): RunResult['violation'] {
+  function replay(program: Program, baselines?: readonly string[]): RunResult['violation'] {
     const runners = runnersOf(program);
-    const references = runners.references.filter(({ name }) => against?.includes(name) ?? true);
+    const references = runners.references.filter(({ name }) => baselines?.includes(name) ?? true);
+    const rule = baselines === undefined ? findRegressions : findRegressionsOrMoreFailures;
     for (const schedule of FIRST_SCHEDULES) {
-      const violation = findViolation(program, { ...runners, references }, schedule);
+      const violation = findViolation(program, { ...runners, references }, schedule, rule);
       if (violation !== null) return violation;
     }
     return null;
@@ -107,6 +108,7 @@ function findViolation(
   program: Program,
   { candidate, references, older }: Runners,
   schedule: number,
+  rule = findRegressions,
 ): RunResult['violation'] {
   const violationOf = (check: string, lines: readonly string[]) =>
     lines.length === 0 ? null : { check, message: [...lines, formatProgram(program)].join('\n') };
@@ -123,13 +125,19 @@ function findViolation(
   const overload = findLastingOverload(programUnder(schedule, program), runVariant);
   if (overload !== null) return violationOf('recovery', [overload]);
   const lines = references.flatMap((reference) => {
-    const findings = confirmFindings(contestOf(program, candidate, reference, schedule));
+    const findings = confirmFindings(contestOf(program, candidate, reference, schedule, rule));
     return [...findings.values()].map((finding) => `against ${reference.name}, ${finding}`);
   });
   return violationOf('no regression', lines.sort());
 }
 
-function contestOf(program: Program, candidate: Runner, reference: Runner, firstSchedule: number): Contest {
+function contestOf(
+  program: Program,
+  candidate: Runner,
+  reference: Runner,
+  firstSchedule: number,
+  rule: typeof findRegressions,
+): Contest {
   return (round) => {
     const schedule = firstSchedule + round;
     const finish = (one: Runner, other: Runner) => {
@@ -137,6 +145,6 @@ function contestOf(program: Program, candidate: Runner, reference: Runner, first
       return one.run(schedule, isBehind ? GENEROUS_EVENTS_MAX : EVENTS_MAX);
     };
     const [ours, theirs] = [finish(candidate, reference), finish(reference, candidate)];
-    return [findRegressions(program, ours, theirs), findRegressions(program, theirs, ours)];
+    return [rule(program, ours, theirs), rule(program, theirs, ours)];
   };
 }

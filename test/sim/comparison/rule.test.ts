@@ -4,7 +4,7 @@ import type { Outcome } from './execute.ts';
 import { emptyFlowOutcome, type FlowOutcome } from './flow.ts';
 import { type Flow, programOf } from './program.ts';
 import type { CallRecord } from './promises.ts';
-import { findRegressions } from './rule.ts';
+import { findRegressions, findRegressionsOrMoreFailures } from './rule.ts';
 
 const generated = programOf(1);
 const flow: Flow = { ...(generated.flows[0] as Flow), name: 'a', kinds: ['set'], isShared: false, keepMs: 0 };
@@ -50,6 +50,19 @@ it.each([
   ['is slower than a release that breaks a promise', runOf(5_000), { ...runOf(10), brokenPromise: 'a lost write' }],
 ])('accepts a candidate that %s', (_, candidate, release) => {
   expect(findRegressions(program, candidate, release).size).toBe(0);
+});
+
+it.each([
+  [
+    'more calls',
+    runOf(10, 'failed', 'failed'),
+    runOf(10, 'failed', 'done'),
+    ['flow a has 2 failed calls instead of 1'],
+  ],
+  ['other calls', runOf(10, 'done', 'failed'), runOf(10, 'failed', 'done'), []],
+  ['a call that was aborted', runOf(10, 'failed', 'failed'), runOf(10, 'failed', 'aborted'), []],
+])('counts the failures of a known weakness, if the candidate fails %s', (_, candidate, release, findings) => {
+  expect([...findRegressionsOrMoreFailures(program, candidate, release).values()]).toEqual(findings);
 });
 
 it('does not count the time for which a lock is kept', () => {

@@ -5,7 +5,7 @@
 import type { Outcome } from './execute.ts';
 import type { FlowOutcome } from './flow.ts';
 import { isOrdered, type Program } from './program.ts';
-import { groupByKey } from './promises.ts';
+import { type CallRecord, groupByKey } from './promises.ts';
 
 /** A flow whose slowest call takes more of the timeout than this has worked only by luck. */
 const SHARE_OF_TIMEOUT_MAX = 0.8;
@@ -34,10 +34,26 @@ export function findRegressions(program: Program, candidate: Outcome, reference:
     const refusal = isOrdered(program, flow) && findExtraRefusal(ours, theirs);
     if (refusal) findings.set(flow.name, refusal);
     if (theirs.failure !== null || !theirs.calls.some(({ status }) => status === 'done')) continue;
-    const failure = findExtraFailure(ours, theirs);
+    const failure = failedCallsOf(ours, theirs)[0]?.failure;
     if (failure !== undefined && theirMs <= SHARE_OF_TIMEOUT_MAX * program.timeoutMs) findings.set(flow.name, failure);
     else if (ourMs > carefulTimeoutMs)
       findings.set(flow.name, `flow ${flow.name} needs ${Math.round(ourMs)} ms instead of ${Math.round(theirMs)}`);
+  }
+  return findings;
+}
+
+/**
+ * `findRegressions` skips a flow that fails with the reference too, so it cannot show that a weakness is no worse. This
+ * rule can, but is too strict for older references: in an overload, clients differ in which flows they favor.
+ */
+export function findRegressionsOrMoreFailures(program: Program, candidate: Outcome, reference: Outcome): Findings {
+  const findings = findRegressions(program, candidate, reference);
+  if (!candidate.isFinished || !reference.isFinished || reference.brokenPromise !== null) return findings;
+  for (const [i, { name }] of program.flows.entries()) {
+    const [ours, theirs] = [candidate.flows[i], reference.flows[i]] as [FlowOutcome, FlowOutcome];
+    const [ourCount, theirCount] = [failedCallsOf(ours, theirs).length, failedCallsOf(theirs, ours).length];
+    if (theirs.failure !== null && ourCount > theirCount)
+      findings.set(name, `flow ${name} has ${ourCount} failed calls instead of ${theirCount}`);
   }
   return findings;
 }
@@ -48,10 +64,10 @@ function carefulTimeoutMsOf({ pause }: Program, slowestMs: number): number {
   return missedPauseMs + Math.max(CAREFUL_TIMEOUT_MS_MIN, CAREFUL_TIMEOUT_FACTOR * slowestMs);
 }
 
-/** A call that is aborted with the release has not worked either, so the candidate may reject it before its signal. */
-function findExtraFailure(candidate: FlowOutcome, reference: FlowOutcome): string | undefined {
-  const aborted = new Set(reference.calls.filter(({ status }) => status === 'aborted').map(({ own }) => own));
-  return candidate.calls.find(({ status, own }) => status === 'failed' && !aborted.has(own))?.failure;
+/** A call that is aborted with the other client has not worked either, so it may be rejected before its signal. */
+function failedCallsOf(outcome: FlowOutcome, other: FlowOutcome): CallRecord[] {
+  const aborted = new Set(other.calls.filter(({ status }) => status === 'aborted').map(({ own }) => own));
+  return outcome.calls.filter(({ status, own }) => status === 'failed' && !aborted.has(own));
 }
 
 /** Only the first difference on a key counts, because the later calls have seen different values. */
