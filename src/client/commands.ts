@@ -65,6 +65,8 @@ const KEEPS_TTL = /^(set|cas) [^ ]+ \d+ keep /;
 /** How such a line is rejected below cluster level 6: by a node of this version, and by an older one. */
 const KEEP_TTL_UNSUPPORTED = [upgradeRequired('keep the TTL'), BAD_LINE];
 
+const RELEASE_OPTIONS: SendOptions = { mayBeRelease: true };
+
 const SET_RULES = { ...SET_OPTION_RULES, ...CALL_OPTION_RULES };
 const ADD_RULES = { ...WRITE_OPTION_RULES, ...CALL_OPTION_RULES };
 const INCR_RULES = { ...INCR_OPTION_RULES, ...CALL_OPTION_RULES };
@@ -199,7 +201,8 @@ export class Commands {
 
   #metaDelete(stored: string, keyArgument: string, unique: string | undefined): Promise<boolean> {
     const line = unique === undefined ? `md ${keyArgument}` : `md ${keyArgument} C${checkCasValue(unique)}`;
-    return didSucceed(this.#send('once', [stored], line), 'HD', META_CONDITION_FAILED);
+    const options = unique === undefined ? undefined : RELEASE_OPTIONS;
+    return didSucceed(this.#sendWith(options, 'once', [stored], [line]), 'HD', META_CONDITION_FAILED);
   }
 
   /** Reads an item by its key in a listing: any bytes, in base64, including the key prefix. */
@@ -291,8 +294,17 @@ export class Commands {
   }
 
   #send(effect: RequestEffect, storedKeys: readonly string[], ...parts: (string | Uint8Array)[]): Promise<Reply> {
+    return this.#sendWith(undefined, effect, storedKeys, parts);
+  }
+
+  #sendWith(
+    options: SendOptions | undefined,
+    effect: RequestEffect,
+    storedKeys: readonly string[],
+    parts: (string | Uint8Array)[],
+  ): Promise<Reply> {
     if (this.#closedSignal.aborted) throw new ClientClosed();
-    return this.#sendRequest(storedKeys, joinWithCrlf(parts), effect);
+    return this.#sendRequest(storedKeys, joinWithCrlf(parts), effect, undefined, options);
   }
 }
 

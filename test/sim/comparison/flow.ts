@@ -55,11 +55,16 @@ export class FlowRunner {
   }
 
   async run(): Promise<void> {
+    const { loops = 1 } = this.#flow;
+    await Promise.all(Array.from({ length: loops }, (_, i) => this.#runLoop(i + 1, loops)));
+  }
+
+  async #runLoop(firstStep: number, stride: number): Promise<void> {
     const { kinds, steps, startMs, burst, gapMs } = this.#flow;
     const { process } = this.#participant;
     const pending: Promise<void>[] = [];
     let dueMs = process.nowMs + startMs;
-    for (let step = 1; step <= steps; step++) {
+    for (let step = firstStep; step <= steps; step += stride) {
       if (dueMs > process.nowMs) await sleep(process, dueMs - process.nowMs);
       pending.push(...kinds.map((kind) => this.#call(kind, step)));
       if (step % burst !== 0) continue;

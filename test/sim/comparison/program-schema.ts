@@ -15,6 +15,7 @@ const flowSchema = z.strictObject({
   startMs: z.number(),
   burst: z.int(),
   gapMs: z.number().nullable(),
+  loops: z.int().optional(),
   valueBytes: z.int(),
   paddingBytesMax: z.int(),
   functionMs: z.number(),

@@ -17,6 +17,8 @@ export interface Flow {
   readonly burst: number;
   /** The time between groups. Null if each group waits for the one before. */
   readonly gapMs: number | null;
+  /** This many loops take the steps in turn, and none waits for another. One by default. */
+  readonly loops?: number | undefined;
   readonly valueBytes: number;
   readonly paddingBytesMax: number;
   readonly functionMs: number;
@@ -115,6 +117,7 @@ function withShape(program: Program, random: Random): Program {
   if (shape < 0.3) return withSpike(program, random);
   if (shape < 0.4) return withCrowd(program, random);
   if (shape < 0.44) return withRush(program, random);
+  if (shape < 0.465) return withLoops(program, random);
   return shape < 0.88 ? program : withSteadyLoad(program, random);
 }
 
@@ -227,6 +230,42 @@ function withRush(program: Program, random: Random): Program {
   return { ...program, ...alone, link, pause, wrapper, flows: [rush, held], carriedShare: 1 / excess };
 }
 
+/**
+ * New locks arrive beside more looping writers than the session's window has room for. Either renewals use up the
+ * locks' reserved share, or large values make that share slow.
+ */
+function withLoops(program: Program, random: Random): Program {
+  const isThin = random.chance(0.3);
+  const roundTripMs = isThin ? count(random, 5, 40) : count(random, 170, 240);
+  const windowMs = isThin ? count(random, 100, 200) : roundTripMs;
+  const windows = count(random, 8, 12);
+  const timeoutMs = windows * windowMs;
+  const flowOf = (name: string, kind: string, steps: number, startMs: number): Flow => ({
+    ...{ name, kinds: [kind], isShared: false, steps, keys: steps, startMs, burst: steps, gapMs: 0, valueBytes: 8 },
+    ...{ paddingBytesMax: 1, functionMs: 0.01, aborts: null, keepMs: 0, ttlSeconds: 600 },
+  });
+  const valueBytes = isThin ? count(random, 500, 1_500) : 8;
+  const writersOf = (name: string, loops: number, steps: number, startMs: number): Flow => ({
+    ...flowOf(name, isThin ? 'set' : random.pick(['set', 'set', 'incr', 'transactSum']), steps, startMs),
+    ...{ loops, keys: loops, burst: 1, gapMs: null, valueBytes },
+  });
+  const startMs = 4 * windowMs;
+  const lockCount = isThin ? count(random, 500, 900) : count(random, 1, 30);
+  const lockKind = random.pick(['lock', 'tryLock', 'hold', 'lead']);
+  const flows = [
+    writersOf('a', count(random, 280, 400), (windows / 2 + 3) * SESSION_WINDOW, startMs - windowMs),
+    flowOf('b', lockKind, lockCount, startMs),
+  ];
+  const lateLoops = count(random, 10, 200);
+  if (random.chance(0.5)) flows.push(writersOf('c', lateLoops, 3 * lateLoops, startMs + scale(random, 1, windowMs)));
+  // With a TTL of a second, each lock is renewed almost once per round trip.
+  const held = { ...flowOf('d', 'lock', 130, 0), burst: 1, gapMs: 2, keepMs: startMs + timeoutMs, ttlSeconds: 1 };
+  if (!isThin) flows.push(held);
+  const bytesPerMs = isThin ? Math.round((SESSION_WINDOW * valueBytes) / windowMs) : Infinity;
+  const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, pause: null, wrapper: null };
+  return { ...program, ...alone, timeoutMs, link: { roundTripMs, bytesPerMs, handshakeMs: 0 }, flows };
+}
+
 /** Up to dozens of clients wait for one lock. */
 function withCrowd(program: Program, random: Random): Program {
   const clients = count(random, 6, 48);
@@ -335,6 +374,7 @@ function formatFlow(flow: Flow): string[] {
   return [
     `// flow ${name}, from ${startMs} ms: values of ${valueBytes} bytes, padding up to ${paddingBytesMax}, functions of ${functionMs} ms`,
     `// kept for ${flow.keepMs} ms with a TTL of ${flow.ttlSeconds} s${flow.aborts ? `; ${flow.aborts.share} of the calls abort within ${flow.aborts.msMax} ms` : ''}`,
+    ...(flow.loops === undefined ? [] : [`// ${flow.loops} concurrent loops share these steps`]),
     `for (let i = 1; i <= ${steps}; i++) { const key = ${isShared ? 'shared' : 'own'}[i % ${keys}]; ${calls}${burst < steps ? wait : ''} }`,
   ];
 }

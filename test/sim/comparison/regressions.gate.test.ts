@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { outsideMicrotask } from '../seeds.ts';
 import { GENEROUS_EVENTS_MAX } from './compare.ts';
 import { execute } from './execute.ts';
@@ -214,4 +214,48 @@ it('a burst that leaves an idle connection in slow packets is sent once', async 
   const environment = { link: linkOf(1.4, 0.69), sharesLink: true };
   const [afterPause, atOnce] = [await run([burst], environment), await run([{ ...burst, startMs: 0 }], environment)];
   expect(afterPause.slowestMs).toBeLessThan(1.2 * (atOnce.slowestMs ?? 0));
+});
+
+describe('new locks', () => {
+  const burstOf = (name: string, kind: string, steps: number, flow: Partial<Flow>) =>
+    arrivals(name, kind, steps, 0, { burst: steps, ...flow });
+  /** Each loop awaits one `set` after another. */
+  const writers = (name: string, loops: number, writes: number, flow: Partial<Flow>) =>
+    arrivals(name, 'set', loops * writes, 0, { loops, keys: loops, gapMs: null, ...flow });
+  /** Their renewals take about half of the session's window, and so the whole share of new locks. */
+  const held = arrivals('held', 'lock', 130, 2, { ttlSeconds: 1, keepMs: 6_000 });
+  const link = linkOf(200);
+
+  it('are taken within a second or two beside 1,800 held locks and 300 looping writers', async () => {
+    const flows = [
+      arrivals('held', 'lock', 1_800, 25, { burst: 18, ttlSeconds: 10, keepMs: 8_000 }),
+      writers('a', 300, 12, { startMs: 3_000 }),
+      burstOf('b', 'lock', 10, { startMs: 4_000 }),
+    ];
+    expect((await run(flows, { link })).slowestMs).toBeLessThan(2_000);
+  });
+
+  it('are taken although more writers keep starting', async () => {
+    const growing = [1, 2, 3].map((i) => writers(`a${i}`, 150, 7, { startMs: 800 + 200 * i }));
+    const flows = [held, writers('a', 300, 9, { startMs: 500 }), ...growing];
+    await run([...flows, arrivals('b', 'tryLock', 20, 50, { startMs: 900 })], { link, timeoutMs: 4_000 });
+  });
+
+  it('are not held up by large writes, even if each is released at once', async () => {
+    const flows = [writers('a', 300, 10, { valueBytes: 1_000 }), burstOf('b', 'lock', 1_000, { startMs: 300 })];
+    expect((await run(flows, { link: linkOf(10, 1_000) })).slowestMs).toBeLessThan(1_200);
+  });
+
+  it.each([
+    ['looping writers', writers('a', 100, 15, {})],
+    ['a burst of writes', burstOf('a', 'set', 600, { startMs: 290 })],
+  ])("yield to their holders' work beside %s", async (_, others) => {
+    await run([others, burstOf('b', 'fencedIncrement', 1_280, { startMs: 300, ttlSeconds: 2 })], { link });
+  });
+
+  it('do not make a writer time out, however many there are', async () => {
+    const flows = [writers('a', 10, 8, {}), burstOf('b', 'hold', 2_000, { startMs: 300, keepMs: 2_000 })];
+    const outcome = await runWithFailures(flows, { link, timeoutMs: 1_200 });
+    expect(outcome.flows[0]?.failure).toBeNull();
+  });
 });
