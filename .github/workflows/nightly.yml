@@ -71,7 +71,7 @@ jobs:
       - run: .ci/prepare-container
       - run: npm ci
       # Saves searching for the seed that catches each bug.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: build/planted-bug-seeds.json
           key: planted-bug-seeds-${{ github.run_id }}

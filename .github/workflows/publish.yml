@@ -2,6 +2,8 @@
 # Start it on the release's tag, because provenance names the commit that the workflow runs on:
 #
 #   gh workflow run publish.yml --ref vVERSION
+#
+# npm trusts this file by its name, so it needs no token. Actions are pinned, because they run with that trust.
 name: Publish
 
 on: workflow_dispatch
@@ -20,7 +22,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           # The record comes after the tagged commit.
           ref: ${{ github.event.repository.default_branch }}
@@ -32,6 +34,15 @@ jobs:
             echo "::error::Start this workflow on the tag v$version, which must point to commit $commit."
             exit 1
           fi
+      # A published package cannot be taken back if the image then fails.
+      - name: Require the image's registry
+        env:
+          REGISTRY: ${{ vars.IMAGE_REGISTRY }}
+        run: |
+          if [[ -z $REGISTRY ]]; then
+            echo "::error::Set the repository variable IMAGE_REGISTRY to the host of GitHub's container registry."
+            exit 1
+          fi
 
   package:
     name: npm package
@@ -40,23 +51,19 @@ jobs:
     timeout-minutes: 20
     permissions:
       contents: read
+      # For trusted publishing, which also needs npm 11.5.1 or later. Node.js 24 includes it.
       id-token: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version-file: .node-version
+          package-manager-cache: false
       - run: npm ci --ignore-scripts && npm pack --pack-destination build
       - run: npx tsx scripts/release/quick-start.ts build/raftkv-*.tgz
-      - name: Publish
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-        run: |
-          registry=$(npm config get registry)
-          echo "${registry#https:}:_authToken=\${NPM_TOKEN}" >> ~/.npmrc
-          npm publish ./build/raftkv-*.tgz --provenance --access public --tag "$CHANNEL"
+      - run: npm publish ./build/raftkv-*.tgz --provenance --access public --tag "$CHANNEL"
 
   image:
     name: Docker image
@@ -67,7 +74,7 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       - run: docker build --pull -f deploy/docker/Dockerfile -t raftkv . && docker run --rm raftkv --version
@@ -76,7 +83,7 @@ jobs:
           REGISTRY: ${{ vars.IMAGE_REGISTRY }}
           TOKEN: ${{ github.token }}
         run: |
-          docker login "${REGISTRY:?set the variable IMAGE_REGISTRY}" --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
           for tag in "${GITHUB_REF_NAME#v}" "$CHANNEL"; do
             docker tag raftkv "$REGISTRY/${GITHUB_REPOSITORY,,}:$tag"
             docker push "$REGISTRY/${GITHUB_REPOSITORY,,}:$tag"
