@@ -178,6 +178,7 @@ describe('.ci/run', () => {
   it.each([
     ['a Node.js version is missing', { node: `echo v20.0.0; ${REPORT}` }, 'is not installed'],
     ['the clone is shallow', { git: 'echo true' }, 'git fetch --unshallow'],
+    ['the history was squashed', { git: '[ $1 != cat-file ] && echo false' }, 'git fetch ORIGINAL main:history'],
   ])('fails if %s', (_, stubs, reason) => {
     const { status, stdout, stderr } = run(stubs);
     expect(stdout + stderr).toContain(reason);

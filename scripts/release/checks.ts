@@ -1,7 +1,7 @@
 /** What a release needs. Nothing here changes the checkout. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasCommit, LAST_RELEASE } from '../../test/support/releases.ts';
+import { hasCommit, historyAdvice, LAST_RELEASE } from '../../test/support/releases.ts';
 import { git, gitOrEmpty, ROOT } from './commands.ts';
 
 const NUMBER = '(0|[1-9]\\d*)';
@@ -23,6 +23,9 @@ export function gitIdentity(): string[] {
 /** Returns an empty string if the version has no tag. */
 export const taggedCommit = (version: string) => gitOrEmpty('rev-parse', '--verify', `refs/tags/v${version}^{commit}`);
 
+/** npm rejects a package with provenance unless it names the repository that built it. */
+export const namesRepository = () => 'repository' in JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+
 function hasChanges(): boolean {
   const [, section = ''] = readFileSync(join(ROOT, 'CHANGELOG.md'), 'utf8').split(/^## /m);
   const [heading, ...lines] = section.split('\n');
@@ -33,7 +36,7 @@ function hasChanges(): boolean {
 export function refusals(version: string): string[] {
   if (!VERSION.test(version)) return [`"${version}" is not a version. Write it like 2.1.0 or 2.1.0-rc.1.`];
   if (!hasCommit(LAST_RELEASE.commit) || git('rev-parse', '--is-shallow-repository') === 'true')
-    return ['The Git history is incomplete. Use a full clone, or run `git fetch --unshallow`.'];
+    return [`The Git history is incomplete. ${historyAdvice()}`];
   const findings = existsSync(join(ROOT, FINDINGS)) ? readdirSync(join(ROOT, FINDINGS)) : [];
   return [
     !isNewer(version, LAST_RELEASE.version) && `${version} is too old. Choose a version after ${LAST_RELEASE.version}.`,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { program } from 'commander';
 import { LAST_RELEASE } from '../../test/support/releases.ts';
-import { machineTestAdvice, refusals, taggedCommit } from './checks.ts';
+import { machineTestAdvice, namesRepository, refusals, taggedCommit } from './checks.ts';
 import { git, gitOrEmpty, ROOT, run } from './commands.ts';
 import { prepareRelease, recordSubject, tarballOf } from './prepare.ts';
 
@@ -61,12 +61,16 @@ async function release(version: string, options: { readonly dryRun?: true }): Pr
   const commit = recorded ? LAST_RELEASE.commit : await addCommits(version);
   if (!taggedCommit(version).startsWith(commit))
     await updateCheckout('tag', '-m', `raftkv ${version}`, `v${version}`, commit);
+  const publishing = namesRepository()
+    ? `To publish it:\n  gh workflow run publish.yml --ref v${version}`
+    : 'It cannot be published, because package.json names no repository.\n' +
+      'See docs/internals/releasing.md, "Before the first publication".';
   console.log(`
 ${advice}
 
-Commit ${commit} is tagged v${version}, and was packed as ${tarballOf(version)}. To publish it:
+Commit ${commit} is tagged v${version}, and was packed as ${tarballOf(version)}. To push it:
   git push --atomic origin HEAD v${version}
-  gh workflow run publish.yml --ref v${version}`);
+${publishing}`);
 }
 
 await program

@@ -1,6 +1,6 @@
 /** Runs `npm run release` in a small repository, in which stubs replace the steps that build and record. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -82,6 +82,29 @@ it('refuses a malformed or old version', () => {
 it('refuses a shallow clone', () => {
   sh('git fetch -q --depth 1 "file://$PWD"');
   expectRefusal('1.10.0', '--unshallow');
+});
+
+it('refuses a squashed import, with a remedy that works', () => {
+  sh(`git clone -q . ../original; rm -rf .git
+    git init -qb main && git config user.name Ada && git config user.email ada@example.com
+    git add . && git commit -qm Import`);
+  const { status, stderr } = release('1.10.0');
+  expect(status).toBe(1);
+  const remedy = /`(git fetch .*?)`/.exec(stderr)?.[1] ?? 'false';
+  sh(`${remedy.replace('ORIGINAL', '../original')} -q`);
+  expectRelease('1.10.0', '1.10.1');
+});
+
+it('prints the command that publishes only if the package names its repository', () => {
+  const nameRepository = (repository?: string) => {
+    const path = join(home, 'repository/package.json');
+    writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), repository }));
+    sh("sed -i '1a A change.' CHANGELOG.md; git commit -qam Describe");
+  };
+  nameRepository(undefined);
+  expect(release('1.10.0').stdout).toMatch(/git push .*\nIt cannot be published/);
+  nameRepository('github:ada/raftkv');
+  expect(release('1.11.0').stdout).toContain('gh workflow run publish.yml --ref v1.11.0');
 });
 
 it('reports all other obstacles at once', () => {

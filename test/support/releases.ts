@@ -34,6 +34,15 @@ export function hasCommit(name: string): boolean {
   return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: import.meta.dirname }).status === 0;
 }
 
+/** Says how to get the commits of the releases. `.ci/run` gives the same advice. */
+export function historyAdvice(): string {
+  const { stdout } = spawnSync('git', ['rev-parse', '--is-shallow-repository'], { cwd: import.meta.dirname });
+  return `${stdout}`.trim() === 'false'
+    ? 'After a squashed import, run `git fetch ORIGINAL main:history`, where ORIGINAL is the original repository, ' +
+        'and then `git push origin history`.'
+    : 'In a shallow clone, run `git fetch --unshallow`. Instead of a source archive, use `git clone`.';
+}
+
 /**
  * Resolves a version or commit to a commit that Git can check out. Otherwise it fails the test, or exits the script,
  * with a message and no stack trace.
@@ -45,8 +54,7 @@ export function requireCommit(name: string): string {
   const message =
     release === undefined
       ? `${name} is neither a release nor a commit in this checkout.`
-      : `Release ${release.version} is built from the Git history, but commit ${commit} is missing. ` +
-        'In a shallow clone, run `git fetch --unshallow`. Instead of a source archive, use `git clone`.';
+      : `Release ${release.version} is built from the Git history, but commit ${commit} is missing. ${historyAdvice()}`;
   if (process.env['VITEST']) throw Object.assign(new Error(message), { stack: message });
   console.error(message);
   process.exit(1);
