@@ -13,7 +13,7 @@ const REQUESTS_PER_SECOND = 2_000;
 const DOWNTIME_MS = 10_000;
 /** Before the kill and after the restart, so that the outage is in the middle of the charts. */
 const STEADY_MS = 40_000;
-/** The load must outlast the screenshots, because `bench` then deletes its keys. */
+/** The load must outlast the screenshot, because `bench` then deletes its keys. */
 const BENCH_SECONDS = 105;
 const RUN_MS_MAX = 300_000;
 /** Taller than the picture, so that nothing has to scroll. */
@@ -43,10 +43,9 @@ it.runIf(process.env['RAFTKV_SCREENSHOTS'] === '1')(
 
     await tab.page.getByText('All 3 nodes are serving.').waitFor();
     expect(await tab.page.locator('.incidents').innerText()).toContain(`the connection to node ${leader} was lost`);
-    const pictures = { light: await capture(tab.page, 'light'), dark: await capture(tab.page, 'dark') };
+    const picture = await capture(tab.page);
     expect(await Promise.race([bench, 'still running'])).toBe('still running');
-    for (const [theme, png] of Object.entries(pictures))
-      writeFileSync(packageFile(`docs/images/live-page-${theme}.png`), png);
+    writeFileSync(packageFile('docs/images/live-page-light.png'), picture);
     // The exit code is 1 if the killed node had requests in flight.
     const { stdout, stderr } = await bench;
     console.log(stdout + stderr);
@@ -68,8 +67,8 @@ async function startDefaultCluster(): Promise<Cluster> {
 }
 
 /** Captures the page down to the end of the charts. */
-async function capture(page: Page, colorScheme: 'light' | 'dark'): Promise<Buffer> {
-  await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
+async function capture(page: Page): Promise<Buffer> {
+  await page.emulateMedia({ colorScheme: 'light', reducedMotion: 'reduce' });
   const bottom = await page.evaluate<number>('document.querySelector("#strips").getBoundingClientRect().bottom');
   return page.screenshot({ clip: { x: 0, y: 0, width: VIEWPORT.width, height: bottom + BOTTOM_MARGIN_PIXELS } });
 }
