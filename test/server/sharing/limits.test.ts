@@ -336,17 +336,17 @@ describe('the client port', () => {
   });
 
   it('evicts the client that has held the most memory for the longest', async () => {
-    const { port, server } = await serveStore({ heldBytesMax: 300_000 });
-    const half = `set a 0 0 200000\r\n${'x'.repeat(100_000)}`;
+    const { port, server } = await serveStore({ heldBytesMax: 450_000 });
+    // The buffer of a request that is nearly complete has the same size, in whatever chunks it has arrived.
+    const incomplete = `set a 0 0 200000\r\n${'x'.repeat(199_999)}`;
     const holders = [await newClient(port), await newClient(port)];
     for (const [i, holder] of holders.entries()) {
-      holder.send(half);
-      await until(() => server.counters.bytes_read === (i + 1) * half.length);
-      await quiet(() => server.heldBytes);
+      holder.send(incomplete);
+      await until(() => server.counters.bytes_read === (i + 1) * incomplete.length);
     }
     expect(await converse(port, set('b', 'y'.repeat(150_000)))).toBe('STORED\r\n');
     expect(await holders[0]?.rest()).toBe('');
-    holders[1]?.send(`${'x'.repeat(100_000)}\r\n`);
+    holders[1]?.send('x\r\n');
     expect(await holders[1]?.reply('\r\n')).toBe('STORED\r\n');
     expect(await converse(port, 'stats\r\n')).toMatch(/STAT memory_kicks 1\r\n/);
   });
