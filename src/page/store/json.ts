@@ -64,10 +64,11 @@ export function respaceJson(text: string, original: string): string | null {
   return spaced.join('') + spaces.at(-1);
 }
 
-/** Whether all gaps of one kind have the same white space, as in the output of any JSON library. */
+/** Whether the gaps of each kind are all empty or all a single space, as in the output of any JSON library. */
 export function hasRegularSpacing(json: string): boolean {
   const [tokens, spaces] = [tokensOf(json), json.split(TOKEN)];
   const usual = usualSpaces(tokens, spaces);
+  if ([...usual.values()].some((space) => space && space !== ' ')) return false;
   return tokens.every((_, at) => at === 0 || spaces[at] === usual.get(gapBefore(tokens, at).kind));
 }
 
