@@ -1,8 +1,11 @@
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import fs from 'node:fs';
 import { dirname, join, sep } from 'node:path';
 import nodeVersion from '../bin/node-version.js';
+
+// On an old Node.js, importing a name that it lacks would fail before the version is checked.
+const { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } = fs;
 
 /**
  * Builds `dist/` unless it is up to date. Running nodes may load files from it lazily during the build, so each file is
