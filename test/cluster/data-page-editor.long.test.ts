@@ -66,6 +66,15 @@ describe.skipIf(!hasBrowser)(`the data page's editor (skipped without ${CHROMIUM
     }
   });
 
+  it.each(['h2', '.facts', '.editor small'])('saves for Ctrl+Enter after a click on %s', async (selector) => {
+    const { page, storedText } = await open('{"a":1}');
+    await field(page).fill('edited');
+    await page.locator('.item').locator(selector).first().click();
+    await page.keyboard.press('Control+Enter');
+    await see(page, /^Saved/);
+    expect(await storedText()).toBe('edited');
+  });
+
   it.each([
     ['a\\nb', 'a\nb'],
     ['C:\\\\temp', 'C:\\temp'],

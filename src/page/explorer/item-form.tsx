@@ -30,15 +30,8 @@ export function ItemForm({
     dispatch({ kind: 'save' });
   }
 
-  /** Takes the shortcut before any field can act on it, so that what is saved is what was on screen. */
-  function saveOnShortcut(event: KeyboardEvent) {
-    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
-    event.stopPropagation();
-    save(event);
-  }
-
   return (
-    <form class="editor" onSubmit={save} onKeyDownCapture={saveOnShortcut}>
+    <form class="editor" onSubmit={save}>
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
       <ValueField {...fieldProps} dispatch={dispatch} />
       {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'save', accepted: form.conflict })} />}

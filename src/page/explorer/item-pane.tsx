@@ -23,8 +23,18 @@ export function ItemPane(props: PageProps & { form: FormView }) {
     if (document.querySelector<HTMLElement>('.rows :focus')?.offsetParent) return;
     pane.current?.querySelector<HTMLElement>(isNew ? 'input' : 'h2')?.focus();
   }, []);
+
+  /** Takes the shortcut before any field can act on it, so that what is saved is what was on screen. */
+  function saveOnShortcut(event: KeyboardEvent) {
+    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
+    event.preventDefault();
+    event.stopPropagation();
+    pane.current?.querySelector('form')?.requestSubmit();
+  }
+
+  // The pane can take the focus, so that the shortcut still works after a click on its text.
   return (
-    <section ref={pane} class="item" aria-label="Item">
+    <section ref={pane} class="item" aria-label="Item" tabIndex={-1} onKeyDownCapture={saveOnShortcut}>
       <a class="back" href={linkTo({ ...route, view: 'keys', key: '' })}>
         Back to the list
       </a>
