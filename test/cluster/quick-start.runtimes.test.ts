@@ -41,7 +41,7 @@ async function npmStart(file: string): Promise<Program> {
   );
   // No log line precedes the banner, except for warnings, which depend on the machine.
   if (performance.now() - startedMs < SLOW_START_MS)
-    expect(before.replace(/^(> |Starting 3 nodes|.*\bWARN\b).*/gm, '').trim()).toBe('');
+    expect(before.replace(/^(> |npm warn |Starting 3 nodes|.*\bWARN\b).*/gm, '').trim()).toBe('');
   // The length of the temporary directory's path also depends on the machine.
   const lines = banner.replaceAll(dirname(file), '.').split('\n');
   expect(lines.filter((line) => line.length > COLUMNS)).toEqual([]);
