@@ -248,7 +248,8 @@ describe('new locks', () => {
 
   it.each([
     ['looping writers', writers('a', 100, 15, {})],
-    ['a burst of writes', burstOf('a', 'set', 600, { startMs: 290 })],
+    ['writers that finish meanwhile', writers('a', 1_000, 2, {})],
+    ['a burst of writes', burstOf('a', 'set', 1_500, { startMs: 290 })],
   ])("yield to their holders' work beside %s", async (_, others) => {
     await run([others, burstOf('b', 'fencedIncrement', 1_280, { startMs: 300, ttlSeconds: 2 })], { link });
   });
