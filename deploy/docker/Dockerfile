@@ -12,6 +12,7 @@ WORKDIR /build
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
 COPY tsconfig.json tsconfig.build.json tsconfig.types.json ./
+COPY bin bin
 COPY src src
 # The Raft lessons are built from these transcripts.
 COPY test/raft/transcripts test/raft/transcripts
