@@ -417,7 +417,7 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
-    if (channel.state !== 'retired' && this.#mayStillBeSending(channel, false)) {
+    if (channel.state !== 'retired' && (this.#mayStillBeSending(channel, false) || this.#mayWaitForLink(channel))) {
       channel.connection.extendTimeout();
       return;
     }
@@ -437,6 +437,14 @@ class FailoverSender implements GracefulSender {
       oldestRequest instanceof Call &&
       this.#sendTimes[name].mayStillBeSending(oldestRequest.byteLength, silenceMs, answersProbes)
     );
+  }
+
+  /** Both connections share the link, so even a small read may be queued there behind the writes. */
+  #mayWaitForLink({ name, connection }: Channel<Call>): boolean {
+    const { writes } = this.#channels;
+    if (name === 'writes' || writes === null) return false;
+    const silenceMs = this.#settings.clock.monotonicMs() - connection.silentSinceMs;
+    return this.#sendTimes.writes.mayStillBeSending(writes.bytesInFlight, silenceMs, false);
   }
 
   #handleClosed(channel: Channel<Call>, { message, reason, cause }: CloseInfo): void {

@@ -21,7 +21,7 @@ async function createSlowNetwork() {
     await timeOf(result);
     return countFailovers() - before;
   }
-  return { nodes, run, step, timeOf, write, holdWrites, countFailovers, failoversDuring };
+  return { nodes, sender, run, step, timeOf, write, holdWrites, countFailovers, failoversDuring };
 }
 
 it('leaves each node after the node timeout while none responds', async () => {
@@ -92,6 +92,22 @@ it('gives a small write no more time after a slow large one', async () => {
   const { failoversDuring } = await createSlowNetwork();
   await failoversDuring(LARGE_BYTES, 2_500);
   expect(await failoversDuring(10, 3_500)).toBe(1);
+});
+
+it.each([
+  ['stays with its node behind a large write that is slow as usual', LARGE_BYTES, 4_500, 0],
+  ['leaves its node behind a large write that is much slower than usual', LARGE_BYTES, 6_500, 1],
+  ['gets no more time behind a small write', 10, 3_500, 1],
+])('an unanswered read %s', async (_, bytes, ms, failovers) => {
+  const { nodes, sender, run, write, countFailovers, failoversDuring } = await createSlowNetwork();
+  await failoversDuring(LARGE_BYTES, 2_500);
+  // On a full link, the probes wait too.
+  for (const node of nodes) node.slowRequests = /touch|get /;
+  sender.send(['r'], Buffer.from('get r\r\n'), 'read').catch(() => {});
+  await run(1_000);
+  write(bytes).catch(() => {});
+  await run(ms - 1_000);
+  expect(countFailovers()).toBe(failovers);
 });
 
 it('does not blame the link for a slow small write', async () => {

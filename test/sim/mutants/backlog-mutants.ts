@@ -364,6 +364,14 @@ export const backlogMutants: readonly Mutant[] = [
     test: SEND_TIME,
   },
   {
+    name: 'queued-read-taken-for-outage',
+    fault: 'fails over while a read waits behind the writes on a full link, again and again, as 1.3.0 did',
+    file: 'client/nodes/failover.ts',
+    within: '#mayWaitForLink',
+    body: 'return false;',
+    test: SEND_TIME,
+  },
+  {
     name: 'outage-taken-for-upload',
     fault: 'keeps waiting longer for failed nodes after one slow write',
     file: 'client/nodes/send-time.ts',
