@@ -14,7 +14,7 @@ const root = resolve(import.meta.dirname, '../..');
 /** If the cluster takes this long to start, `spawn` shows the log without waiting for the banner. */
 const SLOW_START_MS = 5_000;
 
-/** Copies the repository's cluster.json to a temporary directory, with free ports. */
+/** Copies the repository's cluster.json to a temporary directory, with free ports. The reader may have added nodes. */
 async function copyConfig(): Promise<{ file: string; clientPorts: number[] }> {
   const original = readFileSync(join(root, 'cluster.json'), 'utf8');
   const port = /(?<=Port": )\d+/g;
@@ -41,7 +41,7 @@ async function npmStart(file: string): Promise<Program> {
   );
   // No log line precedes the banner, except for warnings, which depend on the machine.
   if (performance.now() - startedMs < SLOW_START_MS)
-    expect(before.replace(/^(> |npm warn |Starting 3 nodes|.*\bWARN\b).*/gm, '').trim()).toBe('');
+    expect(before.replace(/^(> |npm warn |Starting \d+ nodes|.*\bWARN\b).*/gm, '').trim()).toBe('');
   // The length of the temporary directory's path also depends on the machine.
   const lines = banner.replaceAll(dirname(file), '.').split('\n');
   expect(lines.filter((line) => line.length > COLUMNS)).toEqual([]);
@@ -78,7 +78,7 @@ it.skipIf(!HAS_TERMINAL)('npm start serves, survives a killed leader, stops on C
   const { file, clientPorts } = await copyConfig();
   const [one = 0, two = 0] = clientPorts;
   const terminal = await npmStart(file);
-  expect(await readFromAll(clientPorts)).toEqual(['END\r\n', 'END\r\n', 'END\r\n']);
+  expect(await readFromAll(clientPorts)).toEqual(clientPorts.map(() => 'END\r\n'));
 
   expect(await converse(one, 'set a 0 0 5\r\nhello\r\n')).toBe('STORED\r\n');
 
@@ -88,10 +88,10 @@ it.skipIf(!HAS_TERMINAL)('npm start serves, survives a killed leader, stops on C
   await terminal.waitFor(new RegExp(`SIGKILL[^]*node ${leader} started`));
   expect(await converse(leader === '1' ? two : one, 'set b 0 0 5\r\nlater\r\n')).toBe('STORED\r\n');
   const items = 'VALUE a 0 5\r\nhello\r\nVALUE b 0 5\r\nlater\r\nEND\r\n';
-  expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
+  expect(await readFromAll(clientPorts)).toEqual(clientPorts.map(() => items));
   await pressCtrlC(terminal, file);
 
   const restarted = await npmStart(file);
-  expect(await readFromAll(clientPorts)).toEqual([items, items, items]);
+  expect(await readFromAll(clientPorts)).toEqual(clientPorts.map(() => items));
   await pressCtrlC(restarted, file);
 });
