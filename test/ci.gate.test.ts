@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parse } from 'yaml';
 import { installPackages, npmEnvironment } from './support/install-packages.ts';
+import { HAS_TERMINAL } from './support/terminal.ts';
 
 const root = join(import.meta.dirname, '..');
 const hasFaketime = spawnSync('faketime', ['--version']).status === 0;
@@ -80,6 +81,15 @@ describe('.ci/run', () => {
     const { stdout } = run({});
     const majorsOf = (step: string) => stdout.match(new RegExp(`(?<=^${step} +v)\\d+`, 'gm'))?.join();
     expect(['gate tests', 'sim', 'npm test', 'process tests'].map(majorsOf)).toEqual(['24', '24', '20,26', '20,26']);
+  });
+
+  it.skipIf(!HAS_TERMINAL)('runs npm test in a terminal too, and fails if it fails only there', () => {
+    linkPrograms('script', 'stty');
+    const npm = `${STUBS.npm}; [[ $1 != test || $(node -v) != v26* ]] || ! true </dev/tty`;
+    const { status, stdout } = run({ npm });
+    expect(stdout).toMatch(/^npm test +v26\.\S+ +2 +1 /m);
+    expect(stdout).not.toContain('\r');
+    expect(status).toBe(1);
   });
 
   it.each([

@@ -1,5 +1,7 @@
-import { execFile } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { resolve } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { configFor, serveCluster } from '../../served-cluster.ts';
@@ -11,12 +13,14 @@ const BIN = resolve(import.meta.dirname, '../../../../bin/raftkv.js');
 async function lockThenRun(...command: string[]) {
   const { port, replica } = await serveCluster();
   const args = [BIN, 'lock', '--config', configFor([port]), '--ttl', '600', 'job', '--', ...command];
-  const result = await new Promise<object>((resolveRun) => {
-    execFile(process.execPath, args, (error, stdout, stderr) => {
-      resolveRun({ code: error?.signal ?? error?.code ?? 0, stdout, stderr });
-    });
-  });
-  return { ...result, isStillLocked: replica.get('job') !== undefined };
+  // With the terminal of `npm test` and redirected streams, raftkv would start the command through `nohup`.
+  const child = spawn(process.execPath, args, { detached: process.platform !== 'win32' });
+  const [stdout, stderr, [code, signal]] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, 'exit'),
+  ]);
+  return { code: signal ?? code, stdout, stderr, isStillLocked: replica.get('job') !== undefined };
 }
 
 describe('raftkv lock', () => {
