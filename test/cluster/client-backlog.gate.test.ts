@@ -87,6 +87,17 @@ it.each([0, 2])('no call overtakes a queued lock or ephemeral key, with %i failo
   expect(await Promise.all(calls)).not.toContain(false);
 });
 
+it('no call overtakes a queued lock on its key while new locks yield to other calls', async () => {
+  const { store } = connectWithFaults(HOUR_MS);
+  const keys = Array.from({ length: 6 * WRITES_IN_FLIGHT_MAX }, (_, index) => `yield:${index}`);
+  const locks = keys.map((key) => tryLock(store, key, TTL));
+  // The backlog grows after the first locks have been sent, as it does when their holders start to work.
+  await locks[WRITES_IN_FLIGHT_MAX];
+  const added = await Promise.all(keys.toReversed().map((key) => store.add(key, 'later')));
+  expect(added).not.toContain(true);
+  expect(await Promise.all(locks)).not.toContain(null);
+});
+
 it('replaces a silently dropped connection without waiting as long as an earlier write has stalled', async () => {
   const { store, faults } = connectWithFaults(250);
   const write = () => store.set('page', 'x'.repeat(2_000));
