@@ -9,6 +9,7 @@ import { thisPlatform } from '../../base/platform.ts';
 import { CommandError, EXIT_NOT_EXECUTABLE, EXIT_NOT_FOUND, SIGNAL_EXIT_CODE_BASE } from '../terminal/exit-codes.ts';
 import type { SignalOptions } from '../terminal/signal-options.ts';
 import { launchTerminal } from '../terminal/signals.ts';
+import { isExecutable } from './executables.ts';
 import { ProcessMarks } from './process-marks.ts';
 import { findProcess } from './process-table.ts';
 import {
@@ -177,7 +178,9 @@ function spawnCommand(
   // A shell cannot trap a signal that was ignored at its start. A session of its own protects it from a logout too.
   const terminal = expectsHangups && launchTerminal() === 'detached' ? 'none' : launchTerminal();
   // Node.js resets ignored signals for its children, so the command would not survive a logout as this process does.
-  const [program = '', ...args] = terminal === 'detached' ? ['nohup', ...argv] : argv;
+  // A missing command is spawned directly, because `nohup` would make it look like one that has run and failed.
+  const needsNohup = terminal === 'detached' && isExecutable(argv[0] ?? '');
+  const [program = '', ...args] = needsNohup ? ['nohup', ...argv] : argv;
   const treeIds = `${process.env[TREE_VARIABLE] ?? ''} ${treeId}`.trim();
   return spawn(program, args, {
     stdio,

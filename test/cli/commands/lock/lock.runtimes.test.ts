@@ -1,9 +1,8 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { resolve } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { execFile } from 'node:child_process';
+import { dirname, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
+import { HAS_TERMINAL, startInTerminal } from '../../../support/terminal.ts';
 import { configFor, serveCluster } from '../../served-cluster.ts';
 
 /** The part of `raftkv lock` that works on every platform. The long tests cover signals and process trees on Linux. */
@@ -13,14 +12,12 @@ const BIN = resolve(import.meta.dirname, '../../../../bin/raftkv.js');
 async function lockThenRun(...command: string[]) {
   const { port, replica } = await serveCluster();
   const args = [BIN, 'lock', '--config', configFor([port]), '--ttl', '600', 'job', '--', ...command];
-  // With the terminal of `npm test` and redirected streams, raftkv would start the command through `nohup`.
-  const child = spawn(process.execPath, args, { detached: process.platform !== 'win32' });
-  const [stdout, stderr, [code, signal]] = await Promise.all([
-    text(child.stdout),
-    text(child.stderr),
-    once(child, 'exit'),
-  ]);
-  return { code: signal ?? code, stdout, stderr, isStillLocked: replica.get('job') !== undefined };
+  const result = await new Promise<object>((resolveRun) => {
+    execFile(process.execPath, args, (error, stdout, stderr) => {
+      resolveRun({ code: error?.signal ?? error?.code ?? 0, stdout, stderr });
+    });
+  });
+  return { ...result, isStillLocked: replica.get('job') !== undefined };
 }
 
 describe('raftkv lock', () => {
@@ -32,6 +29,33 @@ describe('raftkv lock', () => {
   it("names this platform's shell if the command is not found", async () => {
     const stderr = expect.stringContaining(process.platform === 'win32' ? 'cmd /c' : 'sh -c');
     expect(await lockThenRun('no-such-command')).toEqual({ code: 127, stdout: '', stderr, isStillLocked: false });
+  });
+});
+
+describe.skipIf(!HAS_TERMINAL)('with a terminal that no stream uses, as under nohup', () => {
+  async function runDetached(command: string, ...args: string[]): Promise<string> {
+    const { port } = await serveCluster();
+    const script = '{ "$@"; echo "exit code $?"; } </dev/null 2>&1 | cat';
+    const argv = [process.execPath, BIN, command, '--config', configFor([port]), ...args];
+    const terminal = startInTerminal(['sh', '-c', script, 'sh', ...argv], { cwd: dirname(BIN) });
+    onTestFinished(terminal.close);
+    await terminal.exited();
+    return terminal.output();
+  }
+
+  it.each([
+    ['lock job -- no-such-command', 127],
+    ['lock job -- /', 126],
+    ['lock job -- ../package.json', 126],
+    ['cli follow --exact job -- /no-such-command', 127],
+  ])('raftkv %s reports that the command cannot start, and exits with %i', async (line, code) => {
+    const [command = '', ...args] = line.split(' ');
+    expect(await runDetached(command, ...args)).toMatch(new RegExp(`COMMAND_NOT_STARTED[^]*exit code ${code}\n$`));
+  });
+
+  it.each(['sh', '/bin/sh'])('%s survives the SIGHUP of a logout', async (shell) => {
+    const output = await runDetached('lock', '--ttl', '600', 'job', '--', shell, '-c', 'kill -HUP $$; echo alive');
+    expect(output).toBe('alive\nexit code 0\n');
   });
 });
 
