@@ -1,9 +1,10 @@
 import { execFile } from 'node:child_process';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { HAS_TERMINAL, startInTerminal } from '../../../support/terminal.ts';
-import { configFor, serveCluster } from '../../served-cluster.ts';
+import { configFor, serveCluster, tempFile } from '../../served-cluster.ts';
 
 /** The part of `raftkv lock` that works on every platform. The long tests cover signals and process trees on Linux. */
 
@@ -48,6 +49,7 @@ describe.skipIf(!HAS_TERMINAL)('with a terminal that no stream uses, as under no
     ['lock job -- /', 126],
     ['lock job -- ../package.json', 126],
     ['cli follow --exact job -- /no-such-command', 127],
+    ['cli follow --exact job -- /bin/sh/', 126],
   ])('raftkv %s reports that the command cannot start, and exits with %i', async (line, code) => {
     const [command = '', ...args] = line.split(' ');
     expect(await runDetached(command, ...args)).toMatch(new RegExp(`COMMAND_NOT_STARTED[^]*exit code ${code}\n$`));
@@ -56,6 +58,17 @@ describe.skipIf(!HAS_TERMINAL)('with a terminal that no stream uses, as under no
   it.each(['sh', '/bin/sh'])('%s survives the SIGHUP of a logout', async (shell) => {
     const output = await runDetached('lock', '--ttl', '600', 'job', '--', shell, '-c', 'kill -HUP $$; echo alive');
     expect(output).toBe('alive\nexit code 0\n');
+  });
+
+  it.each(['its path', 'PATH'])('a command survives that SIGHUP if %s has .. after a symbolic link', async (where) => {
+    const folder = dirname(tempFile(''));
+    mkdirSync(`${folder}/releases/v1`, { recursive: true });
+    symlinkSync('releases/v1', `${folder}/current`);
+    writeFileSync(`${folder}/releases/deploy`, '#!/bin/sh\nkill -HUP $$; echo alive\n', { mode: 0o755 });
+    vi.stubEnv('PATH', `${folder}/current/..:${process.env['PATH']}`);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const command = where === 'PATH' ? 'deploy' : `${folder}/current/../deploy`;
+    expect(await runDetached('lock', '--ttl', '600', 'job', '--', command)).toBe('alive\nexit code 0\n');
   });
 });
 
