@@ -422,8 +422,11 @@ class FailoverSender implements GracefulSender {
       return;
     }
     const isFirstFailure = channel.state !== 'retired' && !this.#hasFailedSinceServed;
+    // Reads have waited for the writes, so they leave with them. Any later, they would queue behind the resent writes.
+    const timedOut = channel === this.#channels.writes ? this.#channels.active : [channel];
     this.#failOver(channel, reason);
-    for (const call of this.#calls.inFlightOn(channel)) this.#calls.recover(call, 'node-timed-out', reason);
+    for (const call of timedOut.flatMap((each) => this.#calls.inFlightOn(each)))
+      this.#calls.recover(call, 'node-timed-out', reason);
     this.#dispatchAll();
     // Even if all calls have been aborted, the next one should find a connection.
     if (isFirstFailure && this.#shutdown === null && this.#channels[channel.name] === null)

@@ -110,6 +110,18 @@ it.each([
   expect(countFailovers()).toBe(failovers);
 });
 
+it('resends an unanswered read ahead of the large write that it has waited for', async () => {
+  const { nodes, sender, run, write, failoversDuring } = await createSlowNetwork();
+  await failoversDuring(LARGE_BYTES, 2_500);
+  for (const node of nodes) node.slowRequests = /touch|get /;
+  write(LARGE_BYTES).catch(() => {});
+  await run(2_000);
+  sender.send(['r'], Buffer.from('get r\r\n'), 'read').catch(() => {});
+  await run(4_500);
+  const resent = nodes.slice(1).flatMap((node) => node.requests.flatMap((text) => /get r|touch/.exec(text) ?? []));
+  expect(resent).toEqual(['get r', 'touch']);
+});
+
 it('does not blame the link for a slow small write', async () => {
   const { failoversDuring } = await createSlowNetwork();
   await failoversDuring(10, 2_500);

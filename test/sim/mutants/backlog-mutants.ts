@@ -372,6 +372,15 @@ export const backlogMutants: readonly Mutant[] = [
     test: SEND_TIME,
   },
   {
+    name: 'read-left-on-frozen-node',
+    fault: 'resends a read only after the writes have filled the link again, so that it times out',
+    file: 'client/nodes/failover.ts',
+    within: '#handleNodeTimeout',
+    find: 'channel === this.#channels.writes',
+    replace: 'false',
+    test: SEND_TIME,
+  },
+  {
     name: 'outage-taken-for-upload',
     fault: 'keeps waiting longer for failed nodes after one slow write',
     file: 'client/nodes/send-time.ts',
