@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -41,6 +42,17 @@ describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) 
         client.send(text);
         await expect.poll(() => server.counters.bytes_read, PATIENCE).toBe(bytesRead);
       },
+      /** A sweep stops at an empty socket, so the size of the kernel's buffers decides how many epochs this takes. */
+      async runUntilHolding(bytes: number) {
+        const runEpoch = async () => {
+          // Epochs pass only while there are records.
+          await send(`PUT /items/filler?requestId=${randomUUID()}`);
+          await run(20);
+          return server.heldBytes;
+        };
+        // The interval leaves TCP time to retransmit, long before the waiter's hour is over.
+        await expect.poll(runEpoch, { ...PATIENCE, interval: 100 }).toBeGreaterThan(bytes);
+      },
       async outliveOtherCopy() {
         await send('PUT /items/a?requestId=copy', { body: 'v' });
         await send('DELETE /items/a');
@@ -82,11 +94,11 @@ describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) 
   });
 
   it('is not as old as the requests before it in a paused socket, and is answered after a half-close', async () => {
-    const { send, client, server, hasWaiters, run, statuses } = await connectToStore();
+    const { send, client, server, hasWaiters, run, runUntilHolding, statuses } = await connectToStore();
     client.send(WAITER + fillers(4 * MIB));
     await hasWaiters(1);
+    await runUntilHolding(3 * MIB);
     await run(300);
-    await expect.poll(() => server.heldBytes, PATIENCE).toBeGreaterThan(3 * MIB);
     client.end(COPY);
     await run(10);
     await send('DELETE /items/lock');
@@ -95,16 +107,19 @@ describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) 
   });
 
   it.each([
-    ['in what the node has read ahead', 128 * MIB],
-    ['in a socket that the node has no memory to empty', 4 * MIB],
-  ])('is late if it has outlived its record %s', async (_, heldBytesMax) => {
-    const { send, client, server, hasWaiters, outliveOtherCopy, statuses } = await connectToStore({ heldBytesMax });
-    client.send(WAITER + fillers(4 * MIB) + COPY);
+    ['in what the node has read ahead', 128 * MIB, 4.5 * MIB],
+    ['in a socket that the node has no memory to empty', 4 * MIB, MIB],
+  ])('is late if it has outlived its record %s', async (_, heldBytesMax, readAheadBytes) => {
+    const { send, client, server, hasWaiters, runUntilHolding, outliveOtherCopy, statuses } = await connectToStore({
+      heldBytesMax,
+    });
+    client.send(WAITER + fillers(4 * MIB) + COPY + fillers(MIB));
     await hasWaiters(1);
+    await runUntilHolding(readAheadBytes);
     await outliveOtherCopy();
     expect(server.heldBytes).toBeLessThan(heldBytesMax / 2);
     await send('DELETE /items/lock');
-    expect([(await statuses(1026)).at(-1), (await send('GET /items/a')).status]).toEqual([503, 404]);
+    expect([(await statuses(1282))[1025], (await send('GET /items/a')).status]).toEqual([503, 404]);
   });
 
   it('is served behind more bytes than a socket holds, even if the socket is never empty', async () => {
