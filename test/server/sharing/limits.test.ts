@@ -260,14 +260,22 @@ describe('the client port', () => {
     const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
     const writer = await newClient(port);
     const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
-    for (const [i, reader] of readers.entries()) {
-      writer.send(set('a', String(i).repeat(1_000_000)));
+    const replaceValue = async () => {
+      writer.send(set('a', 'x'.repeat(1_000_000)));
       await writer.reply('STORED\r\n');
+    };
+    for (const reader of readers) {
+      await replaceValue();
       reader.socket.pause();
-      reader.send('get a\r\n'.repeat(16));
+      // More than the kernel's buffers take, even at their largest.
+      reader.send('get a\r\n'.repeat(64));
       await quiet(() => server.counters.bytes_written);
     }
-    await until(() => server.counters.memory_kicks >= 7);
+    // If a socket takes more bytes after a pause, its client moves on to the current value, which costs nothing.
+    while (server.counters.memory_kicks < 7) {
+      await replaceValue();
+      await quiet(() => server.counters.bytes_written);
+    }
     expect(server.connections).toBeLessThan(5);
   });
 
