@@ -11,6 +11,9 @@ import { converse, type TextClient, turn } from '../../support/text-client.ts';
 /** A memory limit that is reached by the tenth small pending request. */
 const TEN_REQUESTS_BYTES = 8500;
 
+/** Reads of a 1 MB value. Their replies exceed what Linux lets a socket's buffers grow to by default. */
+const READS_TO_FILL_SOCKET = 64;
+
 const set = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
 
 async function until(satisfied: () => boolean): Promise<void> {
@@ -230,8 +233,7 @@ describe('the client port', () => {
       const request = isText ? 'get a\r\n' : packet(Opcode.get, { key: 'a' });
       const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
       for (const { socket } of readers) socket.pause();
-      // The kernel's buffers take a few of them.
-      for (const reader of readers) reader.send(request.repeat(16));
+      for (const reader of readers) reader.send(request.repeat(READS_TO_FILL_SOCKET));
       await quiet(
         () => server.heldBytes,
         () => server.counters.bytes_written,
@@ -247,7 +249,7 @@ describe('the client port', () => {
         const values = isText
           ? [...replies.matchAll(/VALUE a 0 (\d+)\r\n(\w+\.?)\r\nEND\r\n/g)].map(([, , text]) => text)
           : responsesOf(replies).flatMap((response) => (response.opcode === Opcode.get ? [response.value] : []));
-        expect(values.length).toBe(16);
+        expect(values.length).toBe(READS_TO_FILL_SOCKET);
         const begun = values.lastIndexOf(value) + 1;
         expect(begun).toBeGreaterThan(0);
         expect(values.every((text, i) => text === (i < begun ? value : 'second'))).toBe(true);
@@ -267,8 +269,7 @@ describe('the client port', () => {
     for (const reader of readers) {
       await replaceValue();
       reader.socket.pause();
-      // More than the kernel's buffers take, even at their largest.
-      reader.send('get a\r\n'.repeat(64));
+      reader.send('get a\r\n'.repeat(READS_TO_FILL_SOCKET));
       await quiet(() => server.counters.bytes_written);
     }
     // If a socket takes more bytes after a pause, its client moves on to the current value, which costs nothing.
