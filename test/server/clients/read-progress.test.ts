@@ -10,7 +10,9 @@ import { PATIENCE, rawPut, serve } from './request-id-store.ts';
 const WAITER = rawPut('/items/lock?waitMs=3600000', 'If-None-Match: *\r\n');
 const COPY = rawPut('/items/a?requestId=copy');
 const MIB = 2 ** 20;
-const fillers = (bytes: number) => rawPut('/items/filler', `Padding: ${'x'.repeat(4000)}\r\n`).repeat(bytes / 4096);
+const FILLER = rawPut('/items/filler', `Padding: ${'x'.repeat(4000)}\r\n`);
+const FILLERS_PER_MIB = 256;
+const fillers = (bytes: number) => FILLER.repeat((bytes / MIB) * FILLERS_PER_MIB);
 
 describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) => {
   /** `send` goes to another node than `client`. */
@@ -113,13 +115,16 @@ describe.each(['TCP', 'TLS'])('over %s, a write with a request ID', (transport) 
     const { send, client, server, hasWaiters, runUntilHolding, outliveOtherCopy, statuses } = await connectToStore({
       heldBytesMax,
     });
+    // The last fillers let the test tell from the held bytes that the node has read past the copy.
     client.send(WAITER + fillers(4 * MIB) + COPY + fillers(MIB));
     await hasWaiters(1);
     await runUntilHolding(readAheadBytes);
     await outliveOtherCopy();
     expect(server.heldBytes).toBeLessThan(heldBytesMax / 2);
     await send('DELETE /items/lock');
-    expect([(await statuses(1282))[1025], (await send('GET /items/a')).status]).toEqual([503, 404]);
+    const copyIndex = 1 + 4 * FILLERS_PER_MIB;
+    const received = await statuses(copyIndex + 1 + FILLERS_PER_MIB);
+    expect([received[copyIndex], (await send('GET /items/a')).status]).toEqual([503, 404]);
   });
 
   it('is served behind more bytes than a socket holds, even if the socket is never empty', async () => {
