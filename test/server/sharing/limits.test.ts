@@ -258,6 +258,19 @@ describe('the client port', () => {
     },
   );
 
+  it('keeps clients that do not read a large value that is still in the store', async () => {
+    const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
+    await converse(port, set('a', 'x'.repeat(1_000_000)));
+    const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
+    for (const reader of readers) {
+      reader.socket.pause();
+      reader.send('get a\r\n'.repeat(READS_TO_FILL_SOCKET));
+    }
+    await until(() => server.heldBytes > 0);
+    await quiet(() => server.counters.bytes_written);
+    expect(server.counters.memory_kicks).toBe(0);
+  });
+
   it('evicts clients that do not read large values that the store has replaced', async () => {
     const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
     const writer = await newClient(port);
