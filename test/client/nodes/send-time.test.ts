@@ -1,5 +1,7 @@
-import { expect, it } from 'vitest';
-import { createConnectedNetwork } from './fake-network.ts';
+import { describe, expect, it } from 'vitest';
+import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
+
+type Network = ReturnType<typeof createNetwork>;
 
 const LARGE_BYTES = 100_000;
 
@@ -120,6 +122,43 @@ it('resends an unanswered read ahead of the large write that it has waited for',
   await run(4_500);
   const resent = nodes.slice(1).flatMap((node) => node.requests.flatMap((text) => /get r|touch/.exec(text) ?? []));
   expect(resent).toEqual(['get r', 'touch']);
+});
+
+describe.each([
+  ['reads', false],
+  ['reads and writes', true],
+])('when a node behind a balancer freezes during a large write, after a stall and a minute of %s', (_, hasWrites) => {
+  async function readAfterStall(timeoutMs: number, stall: (network: Network, node: ScriptedNode) => Promise<void>) {
+    const node = new ScriptedNode();
+    const network = createNetwork([node], { timeoutMs });
+    const { sender, run, timeOf, get, touch } = network;
+    await timeOf(Promise.all([get(), touch()]));
+    const smallWrites = Promise.all(Array.from({ length: 200 }, touch));
+    await stall(network, node);
+    await timeOf(smallWrites);
+    for (let i = 0; i < 60; i++) {
+      await run(1_000);
+      await timeOf(Promise.all([get(), hasWrites && touch()]));
+    }
+    // The balancer passes the probe to the frozen node too, and other new connections to a healthy one.
+    node.slowRequests = /raftkv:probe/;
+    for (const socket of node.sockets) socket.write = () => {};
+    sender.send(['t'], Buffer.from(`touch ${'x'.repeat(500_000)}`), 'once').catch(() => {});
+    return timeOf(get());
+  }
+
+  it('a read waits one node timeout if the application was blocked', async () => {
+    expect(await readAfterStall(15_000, ({ step }) => step(5_000))).toBeLessThan(3_500);
+  });
+
+  it('a read succeeds within a short timeout if there was an outage', async () => {
+    const outage = async ({ run }: Network, node: ScriptedNode) => {
+      node.state = 'no-leader';
+      await run(1_900);
+      node.state = 'up';
+    };
+    expect(await readAfterStall(5_000, outage)).toBeLessThan(3_500);
+  });
 });
 
 it('does not blame the link for a slow small write', async () => {
