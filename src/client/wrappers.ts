@@ -14,7 +14,7 @@ import type { TurnRequest } from './nodes/shared-connection.ts';
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
-const INTERNALS = Symbol.for('raftkv.ClientInternals.4');
+const INTERNALS = Symbol.for('raftkv.ClientInternals.5');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
@@ -27,8 +27,22 @@ const NEW_ITEM = Symbol.for('raftkv.NewItem');
  */
 const TURN = Symbol.for('raftkv.Turn.2');
 
-/** Takes the place of such a `cas` once it has reached the client. */
-type Renewal = (touch: () => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
+/** Takes the place of such a `cas` once it has reached the client. An older copy of the package passes no holder. */
+type RenewalMark = (touch: (holder?: Holder) => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
+
+/** A lock or hold, which stays the same from one renewal to the next. */
+export interface Holder {
+  /** False from when it is released or lost. */
+  isHeld(): boolean;
+}
+
+/** A conditional `touch` that keeps an item alive. */
+export interface Renewal {
+  readonly key: string;
+  readonly ttlSeconds: number | undefined;
+  readonly unique: string;
+  readonly holder: Holder | undefined;
+}
 
 /** The item of a lock or hold. */
 export interface NewItem {
@@ -50,7 +64,12 @@ export interface NewItem {
 /** What locks, holds and counters need beyond the public methods. */
 interface ClientInternals {
   /** These wait for none of the application's calls. See `upkeep-sender.ts`. */
-  readonly upkeep: Pick<RaftkvClient, 'getItem' | 'getMany' | 'touch'>;
+  readonly upkeep: Pick<RaftkvClient, 'getItem' | 'getMany'>;
+  /**
+   * Also waits for none of the application's calls, but may share a request with other renewals (`renewals.ts`). Returns
+   * false if the item has changed. A renewal that has to wait is skipped if its holder gives up meanwhile.
+   */
+  renew(renewal: Renewal): Promise<boolean>;
   /** These skip the connection's queue, but keep the order of their key. */
   readonly urgent: Pick<RaftkvClient, 'getItem' | 'delete'>;
   /** Writes in a transaction, whose response has the cas unique. Returns that, or null if a condition failed. */
@@ -85,7 +104,7 @@ export function upkeepReaderOf(client: Client): Pick<Client, 'getItem' | 'getMan
   return internalsOf(client)?.upkeep ?? client;
 }
 
-export function asRenewal(casOptions: unknown): Renewal | undefined {
+export function asRenewal(casOptions: unknown): RenewalMark | undefined {
   return Reflect.get(Object(casOptions), RENEWAL);
 }
 
@@ -213,16 +232,17 @@ export async function renewItem(
   key: string,
   { value, unique, flags }: Omit<Item, 'ttlSeconds'>,
   ttlSeconds: number,
+  holder?: Holder,
 ): Promise<string | null> {
   let isTouched: boolean | undefined;
-  const renewal: Renewal = async (touch, rewrite) => {
-    isTouched = await touch().catch(ignoreTransactionsUnsupported);
+  const renewal: RenewalMark = async (touch, rewrite) => {
+    isTouched = await touch(holder).catch(ignoreTransactionsUnsupported);
     return isTouched ?? rewrite();
   };
   const cas = (mark = {}) => client.cas(key, value, unique, { flags, ttlSeconds, ...mark });
-  const upkeep = internalsOf(client)?.upkeep;
-  const isRenewed = await (upkeep
-    ? renewal(() => upkeep.touch(key, ttlSeconds, unique), cas)
+  const internals = internalsOf(client);
+  const isRenewed = await (internals
+    ? renewal(() => internals.renew({ key, ttlSeconds, unique, holder }), cas)
     : cas({ [RENEWAL]: renewal }));
   if (!isRenewed) return null;
   return isTouched ? unique : readUniqueOf(client, key, value);

@@ -89,6 +89,10 @@ class HoldLease {
     ];
   }
 
+  isHeld(): boolean {
+    return this.#cleanups !== null;
+  }
+
   async release(): Promise<void> {
     this.#stopBackgroundWork();
     // A renewal in flight may be re-creating the item.
@@ -120,24 +124,24 @@ class HoldLease {
     const { client } = this.#context;
     if (this.#lastWrittenCas !== null) {
       const own = { value: this.#value, unique: this.#lastWrittenCas, flags: 0 };
-      this.#lastWrittenCas = await renewItem(client, this.#key, own, this.#ttlSeconds);
+      this.#lastWrittenCas = await renewItem(client, this.#key, own, this.#ttlSeconds, this);
     }
     // Repeats if the item changes or expires between the read and the write.
-    while (this.#lastWrittenCas === null && this.#cleanups !== null) {
+    while (this.#lastWrittenCas === null && this.isHeld()) {
       const item = await upkeepReaderOf(client).getItem(this.#key);
-      if (this.#cleanups === null) return;
+      if (!this.isHeld()) return;
       if (item === null) return this.#write('add');
       if (!item.value.equals(this.#value)) return this.#markOverwritten();
       // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
       // allows one second for rounding.
       if (item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return;
-      if ((await renewItem(client, this.#key, item, this.#ttlSeconds)) !== null) return;
+      if ((await renewItem(client, this.#key, item, this.#ttlSeconds, this)) !== null) return;
     }
   }
 
   #handleRenewalError(error: unknown): void {
     if (error instanceof ClientClosed) this.#markLost('the client was closed');
-    if (this.#cleanups === null) return;
+    if (!this.isHeld()) return;
     this.#cancelRetry = this.#context.clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
     this.#report(error);
   }
@@ -149,7 +153,7 @@ class HoldLease {
   }
 
   #markLost(reason: string): void {
-    if (this.#cleanups === null) return;
+    if (!this.isHeld()) return;
     this.#stopBackgroundWork();
     const message = `the item ${previewValue(this.#key)} is no longer held: ${reason}`;
     this.#lostController.abort(new RaftkvError('LOCK_LOST', message, 'Hold it again.'));

@@ -265,7 +265,7 @@ export class LockLease {
     const { client, clock } = this.#context;
     const sentMs = clock.monotonicMs();
     try {
-      const renewed = await renewItem(client, this.#key, this.#item, this.#item.ttlSeconds);
+      const renewed = await renewItem(client, this.#key, this.#item, this.#item.ttlSeconds, this);
       // An earlier rewrite may have taken effect although it reported an error.
       const unique = renewed ?? (await readUniqueOf(upkeepReaderOf(client), this.#key, this.#item.value));
       this.#renewalError = undefined;

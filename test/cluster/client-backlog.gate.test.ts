@@ -24,21 +24,6 @@ const clientOptions = () => ({
   nodeTimeoutMs: 10 * HOUR_MS,
 });
 
-it("in a burst of locks, the holders' work goes before new locks", async () => {
-  const store = connectPatiently(clientOptions());
-  onTestFinished(() => store.close());
-  let [working, workingMax] = [0, 0];
-  const section = (_: unknown, index: number) =>
-    lock(store, `burst:${index}`, TTL, async () => {
-      workingMax = Math.max(workingMax, ++working);
-      await store.set(`data:${index}`, 'x'.repeat(1_000));
-      working--;
-    });
-  await Promise.all(Array.from({ length: 6 * WRITES_IN_FLIGHT_MAX }, section));
-  // Holders that pile up must be renewed, and on a distant link their renewals leave no capacity for anything else.
-  expect(workingMax).toBeLessThan(3 * WRITES_IN_FLIGHT_MAX);
-});
-
 it('new locks get their share beside a backlog of much smaller writes', async () => {
   const store = connectPatiently(clientOptions());
   onTestFinished(() => store.close());

@@ -83,17 +83,31 @@ export function accessRefusedError(reason: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', reason, 'Check the user and the password.');
 }
 
-const DENIAL = new RegExp(`^(NOT_COMMITTED \\d+ )?CLIENT_ERROR ${texts.PERMISSION_DENIED_PREFIX}`);
+const DENIAL = new RegExp(`^(?:NOT_COMMITTED (\\d+) )?CLIENT_ERROR ${texts.PERMISSION_DENIED_PREFIX}`);
 
 /** Whether a node has rejected a request, or a command of a transaction, because the user lacks a permission. */
 export function isDenial(line: string): boolean {
   return DENIAL.test(line);
 }
 
+/** The ACCESS_REFUSED of a transaction. */
+export class CommandDenied extends RaftkvError {
+  /** The first command for which the user lacks a permission. */
+  readonly commandIndex: number;
+
+  constructor(message: string, remedy: string, commandIndex: number) {
+    super('ACCESS_REFUSED', message, remedy);
+    this.commandIndex = commandIndex;
+  }
+}
+
 /** @param line a response for which `isDenial` is true */
 export function permissionDeniedError(line: string): RaftkvError {
+  const message = line.slice(line.indexOf(texts.PERMISSION_DENIED_PREFIX));
   const remedy = "Connect as another user, or grant the permission in the cluster's permissionsFile.";
-  return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf(texts.PERMISSION_DENIED_PREFIX)), remedy);
+  const position = DENIAL.exec(line)?.[1];
+  if (position === undefined) return new RaftkvError('ACCESS_REFUSED', message, remedy);
+  return new CommandDenied(message, remedy, Number(position) - 1);
 }
 
 /** @param line a response that `classifyReply` calls `refused`, or the reply that made a transaction fail */

@@ -226,7 +226,19 @@ export const COMPOSED_CALLS: Kinds = {
   unstorage: { run: ({ storage, key, value }) => storage.setItem?.(`storage:${key}`, value, {}) },
 };
 
-const KINDS: Kinds = { ...UPDATES, ...PLAIN_CALLS, ...COORDINATION, ...COMPOSED_CALLS };
+/** Takes a lock, waits, and then makes `writes` writes, one after another. */
+const job = (writes: number): Kind => ({
+  async run({ lib, store, key, value, lease, keep }) {
+    await using held = await lib.lock(store, lockKeyOf(key), lease);
+    await keep(held);
+    for (let i = 0; i < writes; i++) await store.set(`job:${key}`, value);
+    held.signal.throwIfAborted();
+  },
+});
+
+export const JOBS: Kinds = { shortJob: job(1), longJob: job(4) };
+
+const KINDS: Kinds = { ...UPDATES, ...PLAIN_CALLS, ...COORDINATION, ...COMPOSED_CALLS, ...JOBS };
 
 export function kindOf(name: string): Kind {
   const kind = KINDS[name];

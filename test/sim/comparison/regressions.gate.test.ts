@@ -222,7 +222,7 @@ describe('new locks', () => {
   /** Each loop awaits one `set` after another. */
   const writers = (name: string, loops: number, writes: number, flow: Partial<Flow>) =>
     arrivals(name, 'set', loops * writes, 0, { loops, keys: loops, gapMs: null, ...flow });
-  /** Their renewals take about half of the session's window, and so the whole share of new locks. */
+  /** Each is renewed almost once per round trip. */
   const held = arrivals('held', 'lock', 130, 2, { ttlSeconds: 1, keepMs: 6_000 });
   const link = linkOf(200);
 
@@ -250,13 +250,19 @@ describe('new locks', () => {
     ['looping writers', writers('a', 100, 15, {})],
     ['writers that finish meanwhile', writers('a', 1_000, 2, {})],
     ['a burst of writes', burstOf('a', 'set', 1_500, { startMs: 290 })],
-  ])("yield to their holders' work beside %s", async (_, others) => {
+  ])("are kept while their holders' work waits beside %s", async (_, others) => {
     await run([others, burstOf('b', 'fencedIncrement', 1_280, { startMs: 300, ttlSeconds: 2 })], { link });
   });
 
-  it('do not make a writer time out, however many there are', async () => {
+  it('are kept beside looping writers although their holders wait, and their TTL is short', async () => {
+    const jobs = burstOf('b', 'shortJob', 700, { startMs: 1_000, ttlSeconds: 3, keepMs: 500 });
+    expect((await run([writers('a', 200, 12, {}), jobs], { link: linkOf(400) })).slowestMs).toBeLessThan(6_000);
+  });
+
+  it('fail only the writes that queue behind them if there are too many for the timeout', async () => {
     const flows = [writers('a', 10, 8, {}), burstOf('b', 'hold', 2_000, { startMs: 300, keepMs: 2_000 })];
     const outcome = await runWithFailures(flows, { link, timeoutMs: 1_200 });
-    expect(outcome.flows[0]?.failure).toBeNull();
+    const failed = outcome.flows[0]?.calls.filter(({ status }) => status !== 'done') ?? [];
+    expect(failed.filter(({ madeAtMs }) => madeAtMs > 300 + link.roundTripMs)).toEqual([]);
   });
 });

@@ -25,6 +25,8 @@ interface Settings {
   readonly syncMs: number;
   readonly itemBytesMax: number;
   readonly quotas: Record<string, number>;
+  /** The cluster level; the highest by default. */
+  readonly level?: number | undefined;
 }
 
 export interface Service {
@@ -32,6 +34,8 @@ export interface Service {
   readonly nodes: readonly Frontend[];
   /** A further address, which no fault affects. */
   readonly direct: Frontend;
+  /** Replaces the prefixes that the clients may write. They can still read all keys. */
+  grantWrites(prefixes: string[]): void;
 }
 
 export function startService(world: World, random: Random, settings: Settings): Service {
@@ -39,14 +43,15 @@ export function startService(world: World, random: Random, settings: Settings): 
     new Incarnation(world, id, newer, WALL_START_MS, { drift: 0, random, iterationMs: 0.05 });
   const process = start(0);
   const replica = new DelayedReplica(process, settings);
-  const access = {
+  const accessWith = (write: string[]) => ({
     logins: [LOGIN],
-    permissions: permissionsOf({ [LOGIN.user]: { write: [''] } }, true, settings.quotas),
+    permissions: permissionsOf({ [LOGIN.user]: { read: [''], write } }, true, settings.quotas),
     notice: { cluster: 'simulated', members: () => ({ index: 1, addresses: [] }) },
-  };
-  const port = openSimClientPort(process.clock, replica, { itemBytesMax: settings.itemBytesMax }, access);
+  });
+  const port = openSimClientPort(process.clock, replica, { itemBytesMax: settings.itemBytesMax }, accessWith(['']));
   const frontendOf = (id: number) => new Frontend(start(id), port, random);
-  return { replica, nodes: [1, 2, 3].map(frontendOf), direct: frontendOf(4) };
+  const grantWrites = (prefixes: string[]) => port.reload(accessWith(prefixes));
+  return { replica, nodes: [1, 2, 3].map(frontendOf), direct: frontendOf(4), grantWrites };
 }
 
 class DelayedReplica extends FakeReplica {
@@ -55,8 +60,8 @@ class DelayedReplica extends FakeReplica {
   readonly #process: Incarnation;
   readonly #syncMs: number;
 
-  constructor(process: Incarnation, { syncMs, itemBytesMax }: Settings) {
-    super({ clock: process.clock, longWorkClock: process.clock, itemBytesMax });
+  constructor(process: Incarnation, { syncMs, itemBytesMax, level }: Settings) {
+    super({ clock: process.clock, longWorkClock: process.clock, itemBytesMax, ...(level && { level }) });
     this.hold = true;
     this.#process = process;
     this.#syncMs = syncMs;

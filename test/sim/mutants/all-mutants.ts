@@ -22,6 +22,7 @@ import { pipeliningMutants } from './pipelining-mutants.ts';
 import { programMutants } from './program-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
+import { renewalMutants } from './renewal-mutants.ts';
 import { requestIdMutants } from './request-id-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
 import { sessionMutants } from './session-mutants.ts';
@@ -51,6 +52,7 @@ export const allMutants: readonly Mutant[] = [
   ...callMutants,
   ...backlogMutants,
   ...coordinationMutants,
+  ...renewalMutants,
   ...lockQueueMutants,
   ...adapterMutants,
   ...pipeliningMutants,
