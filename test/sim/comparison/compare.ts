@@ -16,7 +16,7 @@
 import { createRequire } from 'node:module';
 import { basename } from 'node:path';
 import { emptyRun, type RunResult } from '../run-result.ts';
-import type { Library } from './calls.ts';
+import { JOBS, type Library } from './calls.ts';
 import { countCosts } from './costs.ts';
 import { execute, isFlawless, type Outcome } from './execute.ts';
 import { findCollapse } from './goodput.ts';
@@ -29,7 +29,7 @@ import { type Contest, confirmFindings, programUnder } from './schedules.ts';
 const OLDER_CLIENT = '1.0.0-rc.1';
 /** Leaves out the programs that are slow to simulate with both clients. */
 const EVENTS_MAX = 30_000;
-/** For a program that the other client has finished. */
+/** For a program that the other client has finished, and for one with jobs, which need thousands of locks. */
 export const GENEROUS_EVENTS_MAX = 10 * EVENTS_MAX;
 /** Clients share their schedules. But a client that is compared with itself would then prove nothing. */
 const SELF_SCHEDULE_OFFSET = 500;
@@ -54,13 +54,14 @@ export function loadComparison(paths: readonly string[], onRun?: (name: string, 
   const load = createRequire(import.meta.url);
 
   function runnersOf(program: Program): Runners {
+    const hasJobs = program.flows.some(({ kinds }) => kinds.some((kind) => kind in JOBS));
     const olderPaths = program.fleet === 'mixed' ? paths.filter((path) => basename(path, '.cjs') === OLDER_CLIENT) : [];
     const [candidate, ...references] = paths.map((path, position): Runner => {
       const name = basename(path, '.cjs');
       const offset = position > 0 && path === paths[0] ? SELF_SCHEDULE_OFFSET : 0;
       const libraries = [path, ...olderPaths].map((each): Library => load(each));
       const outcomes = new Map<string, Outcome>();
-      const run = (schedule: number, eventsMax = EVENTS_MAX) => {
+      const run = (schedule: number, eventsMax = hasJobs ? GENEROUS_EVENTS_MAX : EVENTS_MAX) => {
         const id = `${schedule} ${eventsMax}`;
         const outcome =
           outcomes.get(id) ?? execute(programUnder(schedule, program), libraries, offset + schedule, eventsMax);
@@ -142,7 +143,7 @@ function contestOf(
     const schedule = firstSchedule + round;
     const finish = (one: Runner, other: Runner) => {
       const isBehind = !one.run(schedule).isFinished && other.run(schedule).isFinished;
-      return one.run(schedule, isBehind ? GENEROUS_EVENTS_MAX : EVENTS_MAX);
+      return one.run(schedule, isBehind ? GENEROUS_EVENTS_MAX : undefined);
     };
     const [ours, theirs] = [finish(candidate, reference), finish(reference, candidate)];
     return [rule(program, ours, theirs), rule(program, theirs, ours)];

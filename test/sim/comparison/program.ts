@@ -1,7 +1,7 @@
 /** Generates a program and its environment. Each dimension is independent, except for limits on the cost of a run. */
 import { Random } from '../../support/random.ts';
 import { PACKET_BYTES } from '../applications/link.ts';
-import { COMPOSED_CALLS, COORDINATION, kindOf, LOCKS, PLAIN_CALLS, UPDATES } from './calls.ts';
+import { COMPOSED_CALLS, COORDINATION, JOBS, kindOf, LOCKS, PLAIN_CALLS, UPDATES } from './calls.ts';
 
 /** Calls that every client makes. Flows have separate keys, and are compared separately. */
 export interface Flow {
@@ -118,6 +118,7 @@ function withShape(program: Program, random: Random): Program {
   if (shape < 0.4) return withCrowd(program, random);
   if (shape < 0.44) return withRush(program, random);
   if (shape < 0.465) return withLoops(program, random);
+  if (shape < 0.495) return withJobs(program, random);
   return shape < 0.88 ? program : withSteadyLoad(program, random);
 }
 
@@ -230,8 +231,28 @@ function withRush(program: Program, random: Random): Program {
   return { ...program, ...alone, link, pause, wrapper, flows: [rush, held], carriedShare: 1 / excess };
 }
 
+/** One call on each of its own keys, all at once. */
+function burstOf(name: string, kind: string, steps: number, startMs: number): Flow {
+  return {
+    name,
+    kinds: [kind],
+    isShared: false,
+    steps,
+    keys: steps,
+    startMs,
+    burst: steps,
+    gapMs: 0,
+    valueBytes: 8,
+    paddingBytesMax: 1,
+    functionMs: 0.01,
+    aborts: null,
+    keepMs: 0,
+    ttlSeconds: 600,
+  };
+}
+
 /**
- * New locks arrive beside more looping writers than the session's window has room for. Either renewals use up the
+ * New locks arrive beside more looping writers than the session's window has room for. Either renewals compete for the
  * locks' reserved share, or large values make that share slow.
  */
 function withLoops(program: Program, random: Random): Program {
@@ -240,13 +261,9 @@ function withLoops(program: Program, random: Random): Program {
   const windowMs = isThin ? count(random, 100, 200) : roundTripMs;
   const windows = count(random, 8, 12);
   const timeoutMs = windows * windowMs;
-  const flowOf = (name: string, kind: string, steps: number, startMs: number): Flow => ({
-    ...{ name, kinds: [kind], isShared: false, steps, keys: steps, startMs, burst: steps, gapMs: 0, valueBytes: 8 },
-    ...{ paddingBytesMax: 1, functionMs: 0.01, aborts: null, keepMs: 0, ttlSeconds: 600 },
-  });
   const valueBytes = isThin ? count(random, 500, 1_500) : 8;
   const writersOf = (name: string, loops: number, steps: number, startMs: number): Flow => ({
-    ...flowOf(name, isThin ? 'set' : random.pick(['set', 'set', 'incr', 'transactSum']), steps, startMs),
+    ...burstOf(name, isThin ? 'set' : random.pick(['set', 'set', 'incr', 'transactSum']), steps, startMs),
     ...{ loops, keys: loops, burst: 1, gapMs: null, valueBytes },
   });
   const startMs = 4 * windowMs;
@@ -254,16 +271,42 @@ function withLoops(program: Program, random: Random): Program {
   const lockKind = random.pick(['lock', 'tryLock', 'hold', 'lead']);
   const flows = [
     writersOf('a', count(random, 280, 400), (windows / 2 + 3) * SESSION_WINDOW, startMs - windowMs),
-    flowOf('b', lockKind, lockCount, startMs),
+    burstOf('b', lockKind, lockCount, startMs),
   ];
   const lateLoops = count(random, 10, 200);
   if (random.chance(0.5)) flows.push(writersOf('c', lateLoops, 3 * lateLoops, startMs + scale(random, 1, windowMs)));
   // With a TTL of a second, each lock is renewed almost once per round trip.
-  const held = { ...flowOf('d', 'lock', 130, 0), burst: 1, gapMs: 2, keepMs: startMs + timeoutMs, ttlSeconds: 1 };
+  const held = { ...burstOf('d', 'lock', 130, 0), burst: 1, gapMs: 2, keepMs: startMs + timeoutMs, ttlSeconds: 1 };
   if (!isThin) flows.push(held);
   const bytesPerMs = isThin ? Math.round((SESSION_WINDOW * valueBytes) / windowMs) : Infinity;
   const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, pause: null, wrapper: null };
   return { ...program, ...alone, timeoutMs, link: { roundTripMs, bytesPerMs, handshakeMs: 0 }, flows };
+}
+
+/**
+ * A burst of jobs takes more locks than a distant client could renew with a request each. The holders wait before they
+ * write, while other writers loop, and thousands of other locks may be held.
+ */
+function withJobs(program: Program, random: Random): Program {
+  const roundTripMs = count(random, 200, 400);
+  const ttlSeconds = Math.ceil((count(random, 5, 9) * roundTripMs) / 1000);
+  // The client renews each lock four times per TTL.
+  const renewableLocks = (SESSION_WINDOW * ttlSeconds * 1000) / (4 * roundTripMs);
+  const heldCount = random.chance(1 / 3) ? count(random, 1_000, 2_500) : 0;
+  const startMs = Math.ceil(2 + heldCount / SESSION_WINDOW) * roundTripMs;
+  const loops = count(random, 100, 250);
+  const jobCount = Math.round(renewableLocks * scale(random, 1.1, 1.8));
+  const jobs = burstOf('b', random.pick(Object.keys(JOBS)), jobCount, startMs + 2 * roundTripMs);
+  const flows = [
+    { ...burstOf('a', 'set', 12 * loops, startMs), loops, keys: loops, burst: 1, gapMs: null },
+    { ...jobs, ttlSeconds, keepMs: count(random, 1, 3) * roundTripMs },
+  ];
+  const held = burstOf('c', random.pick(['lock', 'hold']), heldCount, 0);
+  if (heldCount > 0) flows.push({ ...held, ttlSeconds: 10, keepMs: startMs + 5_000 });
+  const wrapper = program.wrapper === 'copies the client' ? program.wrapper : null;
+  const alone = { clients: 1, isWarm: true, limit: null, writer: null, fault: null, pause: null };
+  const link = { roundTripMs, bytesPerMs: Infinity, handshakeMs: 0 };
+  return { ...program, ...alone, timeoutMs: 15_000, wrapper, link, flows };
 }
 
 /** Up to dozens of clients wait for one lock. */
