@@ -18,7 +18,7 @@ type Recovery =
   | 'fail';
 
 type ResendRisk =
-  /** A numbered write, or a read that depends on no write. */
+  /** A numbered or idempotent write, or a read that depends on no write. */
   | 'none'
   /** A read or a check may overtake the write that it must see. */
   | 'reordering'
@@ -36,6 +36,6 @@ export function chooseRecovery(call: Call, failure: AttemptFailure): Recovery {
 }
 
 function resendRiskOf(call: Call): ResendRisk {
-  if (call.isNumbered || call.route === 'reads') return 'none';
+  if (call.isNumbered || call.isIdempotentWrite || call.route === 'reads') return 'none';
   return call.changesData ? 'duplication' : 'reordering';
 }

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
-import type { Client, ConnectOptions, RaftkvClient } from '../../../src/client/api.ts';
+import type { Client, ConnectOptions, Item, RaftkvClient } from '../../../src/client/api.ts';
 import { connect } from '../../../src/client/main.ts';
+import { renewItem } from '../../../src/client/wrappers.ts';
 import { hold, lock } from '../../../src/coordination/main.ts';
 import { Random } from '../../support/random.ts';
 import { DIRECT_PORT } from '../applications/link.ts';
@@ -127,9 +128,9 @@ describe.each<[string, (store: RaftkvClient) => Client]>([
   it('locks without a permission expire, and the others stay held', () =>
     play(async ({ store, service, wait }) => {
       const keys = keysOf(1_500).map((key, i) => `${'abc'[i % 3]}:${key}`);
-      const lost = await lockAll(wrap(store), keys);
+      const lost = await lockAll(wrap(store), keys, { ttlSeconds: 3 });
       service.grantWrites(['a:', 'c:']);
-      await wait(6 * INTERVAL_MS);
+      await wait(6_000);
       expect(lost()).toEqual(keys.filter((key) => key.startsWith('b:')));
     }));
 });
@@ -147,42 +148,45 @@ it('ephemeral keys with a short TTL survive although a new process takes over ev
     { roundTripMs: 400 },
   ));
 
-it('thousands of denied ephemeral keys cost no lock, and return with their permission', () =>
-  play(async ({ store, service, renewals, wait }) => {
-    const denied = keysOf(2_000, 'denied:');
-    await Promise.all(denied.map((key) => hold(store, key, 'up', { ttlSeconds: 60 })));
-    service.grantWrites(['job:']);
-    await wait(22_000);
-    const lost = await lockAll(store, keysOf(100), { ttlSeconds: 3 });
-    renewals.length = 0;
-    await wait(6_000);
-    expect(lost()).toEqual([]);
-    expect(renewals.filter((keys) => keys.length > 1 && keys.some((key) => key.startsWith('denied:')))).toEqual([]);
-    service.grantWrites(['']);
-    await wait(40_000);
-    expect(missingFrom(service, denied)).toEqual([]);
-    // By now they share requests again.
-    renewals.length = 0;
-    await wait(15_500);
-    expect(renewals.filter(([key]) => key?.startsWith('denied:')).length).toBeLessThan(denied.length / 2);
+it('thousands of denied ephemeral keys cost no lock, delay no write, and return with their permission', () =>
+  play(
+    async ({ store, service, process, renewals, wait }) => {
+      const denied = keysOf(2_000, 'denied:');
+      await Promise.all(denied.map((key) => hold(store, key, 'up', { ttlSeconds: 20 })));
+      const lost = await lockAll(store, keysOf(100), { ttlSeconds: 4 });
+      service.grantWrites(['job:']);
+      await wait(8_000);
+      renewals.length = 0;
+      const startMs = process.nowMs;
+      for (let i = 0; i < 5; i++) await store.set('job:progress', `${i}`);
+      expect(process.nowMs - startMs).toBeLessThan(6 * 400);
+      expect(renewals.filter((keys) => keys.length > 1 && keys.some((key) => key.startsWith('denied:')))).toEqual([]);
+      service.grantWrites(['']);
+      await wait(3_000);
+      renewals.length = 0;
+      await wait(10_000);
+      expect({ lost: lost(), missing: missingFrom(service, denied) }).toEqual({ lost: [], missing: [] });
+      expect(renewals.length).toBeLessThan(denied.length / 2);
+    },
+    { roundTripMs: 400 },
+  ));
+
+it('renewals of one key do not fail each other', () =>
+  play(async ({ store }) => {
+    await store.set('shared', 'up', TTL);
+    const item = (await store.getItem('shared')) as Item;
+    const uniques = await Promise.all(keysOf(50).map(() => renewItem(store, 'shared', item, 60)));
+    expect(new Set(uniques)).toEqual(new Set([item.unique]));
   }));
 
-it('two holders of each ephemeral key cause no error', () =>
-  play(async ({ store, service, wait }) => {
-    const errors: unknown[] = [];
-    store.on('error', (error) => errors.push(error));
-    const keys = keysOf(100);
-    await Promise.all(keys.flatMap((key) => [hold(store, key, 'up', TTL), hold(store, key, 'up', TTL)]));
-    await wait(5 * INTERVAL_MS);
-    expect({ errors, missing: missingFrom(service, keys) }).toEqual({ errors: [], missing: [] });
-  }));
-
-it('locks with the longest keys fit into a batch at the lowest item size limit', () =>
+it('renewals of the longest keys fit into a batch at the lowest item size limit', () =>
   play(async ({ store, wait }) => {
     const keys = keysOf(256).map((key) => key.padEnd(250, '-'));
-    const lost = await lockAll(store, keys);
-    await wait(5 * INTERVAL_MS);
-    expect(lost()).toEqual([]);
+    const errors: unknown[] = [];
+    store.on('error', (error) => errors.push(error));
+    await Promise.all(keys.map((key) => hold(store, key, 'up', TTL)));
+    await wait(2 * INTERVAL_MS);
+    expect(errors).toEqual([]);
   }));
 
 it('waiting for a batch does not cost a lock whose TTL is under three round trips', () =>
