@@ -235,6 +235,10 @@ describe('new locks', () => {
     expect((await run(flows, { link })).slowestMs).toBeLessThan(2_000);
   });
 
+  it('are renewed in time while looping writers fill the window in bursts', async () => {
+    await run([writers('a', 400, 5, { startMs: 720 }), { ...held, keepMs: 3_000 }], { link: linkOf(240) });
+  });
+
   it('are taken although more writers keep starting', async () => {
     const growing = [1, 2, 3].map((i) => writers(`a${i}`, 150, 7, { startMs: 800 + 200 * i }));
     const flows = [held, writers('a', 300, 9, { startMs: 500 }), ...growing];

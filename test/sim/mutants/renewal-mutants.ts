@@ -83,8 +83,8 @@ export const renewalMutants: readonly Mutant[] = [
     name: 'denied-renewals-halt-session',
     fault: 'numbers the retries of denied renewals, which then delay all other writes',
     file,
-    find: "RequestEffect = 'idempotent'",
-    replace: "RequestEffect = 'once'",
+    find: "this.#effect = 'idempotent'",
+    replace: "this.#effect = 'once'",
     test,
   },
   {
