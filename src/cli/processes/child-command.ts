@@ -9,7 +9,7 @@ import { thisPlatform } from '../../base/platform.ts';
 import { CommandError, EXIT_NOT_EXECUTABLE, EXIT_NOT_FOUND, SIGNAL_EXIT_CODE_BASE } from '../terminal/exit-codes.ts';
 import type { SignalOptions } from '../terminal/signal-options.ts';
 import { launchTerminal } from '../terminal/signals.ts';
-import { isExecutable } from './executables.ts';
+import { isExecutable, isMissingFromPath } from './executables.ts';
 import { ProcessMarks } from './process-marks.ts';
 import { findProcess } from './process-table.ts';
 import {
@@ -175,8 +175,10 @@ function spawnCommand(
   stdio: StdioOptions,
   expectsHangups: boolean,
 ): ChildProcess {
-  // A shell cannot trap a signal that was ignored at its start. A session of its own protects it from a logout too.
-  const terminal = expectsHangups && launchTerminal() === 'detached' ? 'none' : launchTerminal();
+  // A session of its own protects a command from a logout too. It needs one if `nohup` is missing, or if it expects
+  // SIGHUP, because a shell cannot trap a signal that was ignored at its start.
+  const needsSession = launchTerminal() === 'detached' && (expectsHangups || !isExecutable('nohup'));
+  const terminal = needsSession ? 'none' : launchTerminal();
   // Node.js resets ignored signals for its children, so the command would not survive a logout as this process does.
   // A missing command is spawned directly, because `nohup` would make it look like one that has run and failed.
   const needsNohup = terminal === 'detached' && isExecutable(argv[0] ?? '');
@@ -202,7 +204,10 @@ const START_REMEDIES: Readonly<Record<string, string>> = {
 };
 
 function notStartedError(program: string | undefined, cause: unknown): CommandError {
-  const code = systemErrorCode(cause);
+  // One inaccessible directory in PATH makes the search for a missing command fail with EACCES.
+  const isMisreported =
+    thisPlatform.shell === 'posix' && systemErrorCode(cause) === 'EACCES' && isMissingFromPath(program ?? '');
+  const code = isMisreported ? 'ENOENT' : systemErrorCode(cause);
   const isMissing = code === 'ENOENT';
   const posixRemedy = START_REMEDIES[code] ?? 'Check that it is an executable file (chmod +x).';
   return new CommandError(

@@ -1,8 +1,9 @@
 import { execFile } from 'node:child_process';
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
+import { platformHas } from '../../../support/platform.ts';
 import { HAS_TERMINAL, startInTerminal } from '../../../support/terminal.ts';
 import { configFor, serveCluster, tempFile } from '../../served-cluster.ts';
 
@@ -31,13 +32,29 @@ describe('raftkv lock', () => {
     const stderr = expect.stringContaining(process.platform === 'win32' ? 'cmd /c' : 'sh -c');
     expect(await lockThenRun('no-such-command')).toEqual({ code: 127, stdout: '', stderr, isStillLocked: false });
   });
+
+  // Root can enter every directory.
+  it.runIf(platformHas('file modes') && process.getuid?.() !== 0).each([
+    ['no-such-command', 127, 'was not found'],
+    ['not-executable', 126, 'chmod +x'],
+  ])('reports %s with %i although PATH has an inaccessible directory', async (command, code, problem) => {
+    const folder = dirname(tempFile(''));
+    writeFileSync(`${folder}/not-executable`, '');
+    mkdirSync(`${folder}/private`, { mode: 0 });
+    onTestFinished(() => rmdirSync(`${folder}/private`));
+    vi.stubEnv('PATH', `${folder}/private:${folder}:${process.env['PATH']}`);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(await lockThenRun(command)).toMatchObject({ code, stderr: expect.stringContaining(problem) });
+  });
 });
 
 describe.skipIf(!HAS_TERMINAL)('with a terminal that no stream uses, as under nohup', () => {
-  async function runDetached(command: string, ...args: string[]): Promise<string> {
+  const runDetached = (command: string, ...args: string[]) => runDetachedWith([], command, args);
+
+  async function runDetachedWith(variables: string[], command: string, args: string[]): Promise<string> {
     const { port } = await serveCluster();
-    const script = '{ "$@"; echo "exit code $?"; } </dev/null 2>&1 | cat';
-    const argv = [process.execPath, BIN, command, '--config', configFor([port]), ...args];
+    const script = '{ env "$@"; echo "exit code $?"; } </dev/null 2>&1 | cat';
+    const argv = [...variables, process.execPath, BIN, command, '--config', configFor([port]), ...args];
     const terminal = startInTerminal(['sh', '-c', script, 'sh', ...argv], { cwd: dirname(BIN) });
     onTestFinished(terminal.close);
     await terminal.exited();
@@ -58,6 +75,12 @@ describe.skipIf(!HAS_TERMINAL)('with a terminal that no stream uses, as under no
   it.each(['sh', '/bin/sh'])('%s survives the SIGHUP of a logout', async (shell) => {
     const output = await runDetached('lock', '--ttl', '600', 'job', '--', shell, '-c', 'kill -HUP $$; echo alive');
     expect(output).toBe('alive\nexit code 0\n');
+  });
+
+  it('a command runs without the terminal if nohup is not in PATH', async () => {
+    const command = ['/bin/sh', '-c', '(: </dev/tty) 2>/dev/null || echo detached'];
+    const output = await runDetachedWith([`PATH=${dirname(tempFile(''))}`], 'lock', ['job', '--', ...command]);
+    expect(output).toBe('detached\nexit code 0\n');
   });
 
   it.each(['its path', 'PATH'])('a command survives that SIGHUP if %s has .. after a symbolic link', async (where) => {
