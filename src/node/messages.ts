@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import type { NodeEvent } from './types.ts';
+import type { Membership, NodeEvent } from './types.ts';
 
 /** The IPC messages between a node's process and its parent, and the parent's view of the node based on them. */
 
@@ -18,8 +18,11 @@ export function fatalMessage(error: unknown): FatalMessage {
   return { kind: 'fatal', code, message: error instanceof Error ? error.message : String(error), remedy };
 }
 
-/** A node's state, accumulated from all the messages that its process has sent. */
-export interface ReportedNodeState {
+/**
+ * A node's state, accumulated from all the messages that its process has sent. The membership is from when the node
+ * opened its ports or began to serve, whichever was later.
+ */
+export interface ReportedNodeState extends Membership {
   /** Whether all ports are open. The `serving` message may arrive before `listening`. */
   readonly isListening: boolean;
   readonly skipsHttpPort: boolean;
@@ -28,14 +31,19 @@ export interface ReportedNodeState {
   /** The leader's node id, or 0 if the node knows of no leader. */
   readonly leader: number;
   readonly term: number;
-  /** The cluster's voters when the node opened its ports or began to serve, whichever was later. */
-  readonly voters: readonly number[];
   readonly fatal: FatalMessage | null;
 }
 
 export const INITIAL_NODE_STATE: ReportedNodeState = {
-  ...{ isListening: false, skipsHttpPort: false, isServing: false, isRemoved: false },
-  ...{ leader: 0, term: 0, voters: [], fatal: null },
+  isListening: false,
+  skipsHttpPort: false,
+  isServing: false,
+  isRemoved: false,
+  leader: 0,
+  term: 0,
+  voters: [],
+  members: [],
+  fatal: null,
 };
 
 /** Returns the state updated by an IPC message. Anything that is not a node message is ignored. */
@@ -43,14 +51,9 @@ export function applyNodeMessage(state: ReportedNodeState, message: unknown): Re
   if (!isNodeMessage(message)) return state;
   switch (message.kind) {
     case 'listening':
-      return {
-        ...state,
-        isListening: true,
-        skipsHttpPort: message.skipsHttpPort === true,
-        voters: message.voters ?? [],
-      };
+      return { ...state, ...membershipOf(message), isListening: true, skipsHttpPort: message.skipsHttpPort === true };
     case 'serving':
-      return { ...state, isServing: true, voters: message.voters ?? [] };
+      return { ...state, ...membershipOf(message), isServing: true };
     case 'removed':
       return { ...state, isRemoved: true };
     case 'leaderChanged':
@@ -58,6 +61,10 @@ export function applyNodeMessage(state: ReportedNodeState, message: unknown): Re
     case 'fatal':
       return { ...state, fatal: message };
   }
+}
+
+function membershipOf({ voters = [], members = voters }: Partial<Membership>): Membership {
+  return { voters, members };
 }
 
 export function isNodeMessage(value: unknown): value is NodeMessage {

@@ -124,7 +124,11 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
   components.replica = opened;
-  const onServing = () => context.onEvent({ kind: 'serving', voters: replica.status().voters });
+  const membership = () => {
+    const { voters, learners } = replica.status();
+    return { voters, members: [...voters, ...learners] };
+  };
+  const onServing = () => context.onEvent({ kind: 'serving', ...membership() });
   assembly.readiness = watchReadiness(replica, systemClock, onServing);
   feed.connect(replica.monitor, attachTracers(replica, systemClock));
   const clients = await openClientPorts(assembly, opened);
@@ -136,7 +140,7 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   assembly.stalls.start();
   closers.push(async () => assembly.stalls.stop());
   const skipsHttpPort = node.httpPort !== undefined && clients.httpPort === null;
-  context.onEvent({ kind: 'listening', skipsHttpPort, voters: replica.status().voters });
+  context.onEvent({ kind: 'listening', skipsHttpPort, ...membership() });
   return {
     reload: () => void secretsWatcher.reload(),
     async stop() {

@@ -7,13 +7,20 @@ import type { Config } from '../config/schema.ts';
  * standard output.
  */
 
+/** The cluster as a node knows it. Both lists are empty until the node has joined one. */
+export interface Membership {
+  readonly voters: readonly number[];
+  /** The voters and the learners. */
+  readonly members: readonly number[];
+}
+
 export type NodeEvent =
   /** All ports are open, except for an optional HTTP port that was taken. */
-  | { readonly kind: 'listening'; readonly skipsHttpPort?: boolean; readonly voters?: readonly number[] }
+  | ({ readonly kind: 'listening'; readonly skipsHttpPort?: boolean } & Partial<Membership>)
   /** The leader known to this node has changed. `leader` is 0 if none is known. */
   | { readonly kind: 'leaderChanged'; readonly leader: number; readonly term: number }
   /** The node can serve requests: it has applied the log up to a commit index confirmed since it started. */
-  | { readonly kind: 'serving'; readonly voters?: readonly number[] }
+  | ({ readonly kind: 'serving' } & Partial<Membership>)
   /** The node has been removed from the cluster and should stop. */
   | { readonly kind: 'removed' }
   /**

@@ -17,16 +17,9 @@ import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
 import { exitAfterOutput, neverBlockOn } from '../../terminal/standard-streams.ts';
 import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
-import {
-  dataPageAddress,
-  describeCluster,
-  describeUnlistedMajority,
-  freshStartCommand,
-  pageAddress,
-  type SpawnedCluster,
-  unlistedVotersText,
-} from './spawned-cluster.ts';
-import { jsonFormat, type LineFormat, type LineSource, prettyFormat, startSpawner } from './spawner.ts';
+import { describeCluster, describeUnlistedMajority, logCluster, logUnlistedMajority } from './banner.ts';
+import { jsonFormat, type LineFormat, type LineSource, prettyFormat } from './node-output.ts';
+import { startSpawner } from './spawner.ts';
 import { type ChildId, childName } from './supervisor.ts';
 import { TerminalLog } from './terminal-log.ts';
 
@@ -55,6 +48,8 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   const onLine = terminalLog?.write.bind(terminalLog) ?? show;
   const ownOutput = { write: (line: string) => onLine(line.trimEnd(), { nodeId: 0, stream: 'stdout' }) };
   const logger = createLogger(config.logLevel, {}, ownOutput);
+  // Scripts wait for these lines, so like the banner in a terminal, they do not depend on the log level.
+  const announcer = createLogger('info', {}, ownOutput);
   for (const warning of warnings) logger.warn({}, warning);
 
   if (isDefault && options.config === LOCAL_CONFIG_FILE) {
@@ -78,19 +73,15 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
       id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
     clock: systemClock,
     logger,
-    unknownIds: terminalLog?.unknownIds,
     onLine,
     onServing(view) {
       terminalLog?.enter('serving');
       if (onTerminal) write(withRunnableCommands(describeCluster(config, view, options.config)));
-      else logger.info(servingFields(config, view), 'the cluster is serving');
-      if (!onTerminal && view.unlistedVoters.length > 0)
-        logger.warn({}, `${unlistedVotersText(view.unlistedVoters)} List them, or run \`raftkv member remove ID\`.`);
+      else logCluster(announcer, config, view);
     },
     onMajorityUnlisted(ids) {
-      const remedy = `List them again, or start a separate cluster with \`${freshStartCommand(config)}\`.`;
       if (onTerminal) write(withRunnableCommands(describeUnlistedMajority(config, ids)));
-      else logger.warn({}, `waiting for a majority. ${unlistedVotersText(ids)} ${remedy}`);
+      else logUnlistedMajority(announcer, config, ids);
     },
     onAllDown() {
       if (stopping || existsSync(file)) return;
@@ -104,11 +95,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   });
 
   const stop = async (reason: string) => {
-    if (stopping) {
-      logger.warn({}, `${reason} again: killing all nodes`);
-      spawner.kill();
-      return;
-    }
+    if (stopping) return;
     stopping = true;
     terminalLog?.enter('stopping');
     // The terminal has echoed ^C without a line break.
@@ -123,8 +110,18 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     reloadLogLevel(logger, options);
     spawner.reload();
   };
-  installSignalHandlers('spawner', (reason) => void stop(reason), reload);
-  // The reader has closed the pipe, as in `raftkv spawn | head`.
+  let wasAskedToStop = false;
+  const stopOrKill = (reason: string) => {
+    if (wasAskedToStop) {
+      logger.warn({}, `${reason} again: killing all nodes`);
+      spawner.kill();
+    }
+    wasAskedToStop = true;
+    void stop(reason);
+  };
+  installSignalHandlers('spawner', stopOrKill, reload);
+  // The reader has closed the pipe, as in `raftkv spawn | head`. This never counts as one of two Ctrl-Cs, because a
+  // single one also ends the reader of `raftkv spawn | tee log`.
   process.stdout.once('error', () => void stop('closed output'));
 }
 
@@ -171,25 +168,6 @@ export async function requireClusterStopped(
     } else if (waitedMs >= STOPPING_MS_MAX) throw first.error;
     await new Promise<void>((resolve) => void clock.after(STOPPING_CHECK_INTERVAL_MS, resolve));
   }
-}
-
-function servingFields(config: Config, view: SpawnedCluster): object {
-  const nodes = config.nodes.map(({ id, host, clientPort, peerPort, adminPort, httpPort }) => ({
-    id,
-    host,
-    clientPort,
-    peerPort,
-    adminPort,
-    httpPort: view.httpPortOf({ id, httpPort }),
-    state: view.stateOf(id),
-  }));
-  return {
-    cluster: config.cluster,
-    leader: view.leader,
-    page: pageAddress(config, view),
-    dataPage: dataPageAddress(config, view),
-    nodes,
-  };
 }
 
 async function terminalFormat({ nodes, archive }: Config): Promise<LineFormat> {

@@ -1,20 +1,18 @@
+/**
+ * Runs every node of a cluster as a child process, and merges their output. Nodes report their state over the IPC
+ * channel, so the spawner neither polls nor reads their logs. A node exits when its channel closes, so none outlives the
+ * spawner, even after kill -9. If the configuration has an `archive`, the archiver runs as one more child.
+ */
 import { fork } from 'node:child_process';
-import type { Readable } from 'node:stream';
-import { StringDecoder } from 'node:string_decoder';
 import type { Clock } from '../../../base/clock.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { thisPlatform } from '../../../base/platform.ts';
-import { printable } from '../../../base/printable.ts';
 import type { Config } from '../../../config/schema.ts';
 import { SPAWNER_VARIABLE } from '../../../node/messages.ts';
+import { forEachLine, type LineSource } from './node-output.ts';
 import { SpawnedCluster, type StartupListener } from './spawned-cluster.ts';
-import { type ChildId, childFields, Supervisor } from './supervisor.ts';
+import { type ChildId, Supervisor } from './supervisor.ts';
 
-/**
- * Runs every node of a cluster as a child process, and merges their output. Nodes report their state over the IPC
- * channel, so the spawner does not poll. A node exits when its channel closes, so none outlives the spawner, even after
- * kill -9. If the configuration has an `archive`, the archiver runs as one more child.
- */
 interface SpawnerOptions {
   readonly config: Config;
   /** The script that runs one node or the archiver. `argumentsFor` supplies its arguments. */
@@ -22,7 +20,6 @@ interface SpawnerOptions {
   readonly argumentsFor: (nodeId: ChildId) => readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly unknownIds?: Set<number> | undefined;
   onLine(line: string, source: LineSource): void;
   /** Called once, when the cluster starts serving. */
   onServing(view: SpawnedCluster): void;
@@ -57,7 +54,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
   );
   const supervisors = [...nodes.values()];
   const listener = { onServing: () => options.onServing(view), onMajorityUnlisted: options.onMajorityUnlisted };
-  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, listener, options.unknownIds);
+  const view: SpawnedCluster = new SpawnedCluster(nodes, clock, listener);
   const archiver =
     config.archive &&
     new Supervisor({ nodeId: 'archiver', clock, logger, fork: () => forkNode(options, 'archiver'), onChange() {} });
@@ -98,63 +95,4 @@ function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: Chil
     if (readable !== null) forEachLine(readable, (line) => onLine(line, { nodeId, stream }));
   }
   return child;
-}
-
-/**
- * The rest of this file merges the nodes' output into the spawner's stdout.
- *
- *   JSON log lines → on a terminal: `node 1 | 12:04:05.123 INFO: serving`
- *                  → otherwise: unchanged, since they already include the node id
- *   other output   → prefixed, or wrapped in JSON (a crash of Node.js itself prints plain text)
- */
-
-/** Longer lines are split, so that a node cannot exhaust the spawner's memory. */
-const LINE_CHARACTERS_MAX = 64 * 1024;
-
-/** Formats one line of a node's output for printing, including the trailing newline. */
-export type LineFormat = (line: string, source: LineSource) => string;
-
-export interface LineSource {
-  /** 0 for the spawner itself. */
-  readonly nodeId: ChildId;
-  readonly stream: 'stdout' | 'stderr';
-}
-
-/** Calls `onLine` for each line of a stream, including an unterminated last line. */
-export function forEachLine(stream: Readable, onLine: (line: string) => void): void {
-  const decoder = new StringDecoder('utf8');
-  let partialLine = '';
-  stream.on('data', (chunk: Buffer) => {
-    const lines = (partialLine + decoder.write(chunk)).split('\n');
-    partialLine = lines.pop() ?? '';
-    for (const line of lines) onLine(line);
-    while (partialLine.length > LINE_CHARACTERS_MAX) {
-      onLine(partialLine.slice(0, LINE_CHARACTERS_MAX));
-      partialLine = partialLine.slice(LINE_CHARACTERS_MAX);
-    }
-  });
-  stream.on('end', () => {
-    partialLine += decoder.end();
-    if (partialLine !== '') onLine(partialLine);
-    partialLine = '';
-  });
-}
-
-/** Formats output as one JSON object per line. */
-export const jsonFormat: LineFormat = (line, { nodeId, stream }) => {
-  if (isLogLine(line)) return `${line}\n`;
-  return `${JSON.stringify({ level: stream === 'stderr' ? 'error' : 'info', ...childFields(nodeId), stream, msg: line })}\n`;
-};
-
-/** Formats output for a terminal. `pretty` renders a JSON log line; `prefix` returns the node's colored label. */
-export function prettyFormat(pretty: (line: string) => string, prefix: (nodeId: ChildId) => string): LineFormat {
-  return (line, { nodeId }) => {
-    const text = isLogLine(line) ? pretty(line) : `${printable(line)}\n`;
-    const mark = prefix(nodeId);
-    return `${text.trimEnd().replaceAll(/^/gm, () => mark)}\n`;
-  };
-}
-
-export function isLogLine(line: string): boolean {
-  return line.startsWith('{"level":') && line.endsWith('}');
 }

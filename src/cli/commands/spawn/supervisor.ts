@@ -96,6 +96,10 @@ export class Supervisor {
     return this.#reportedState.voters;
   }
 
+  get members(): readonly number[] {
+    return this.#reportedState.members;
+  }
+
   /** The leader and term as reported by this node. The leader is 0 if there is none. */
   get leadership(): Pick<ReportedNodeState, 'leader' | 'term'> {
     return this.#reportedState;

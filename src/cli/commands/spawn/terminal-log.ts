@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/clock.ts';
-import { isLogLine, type LineSource } from './spawner.ts';
+import { isLogLine, type LineSource } from './node-output.ts';
 
 /**
  * Chooses which `info` lines `raftkv spawn` shows in a terminal, so that they do not bury the banner. Warnings, errors
@@ -31,8 +31,8 @@ export class TerminalLog {
   readonly #held: [string, LineSource][] = [];
   readonly #cancelTimeout: () => void;
   #phase: Phase = 'starting';
-  /** The nodes that are in the configuration file, but that a member did not know when it started. */
-  readonly unknownIds = new Set<number>();
+  /** The non-members that a hidden warning has named. The members' refusals to connect to them are hidden too. */
+  readonly #nonMemberIds = new Set<number>();
 
   constructor(options: TerminalLogOptions) {
     this.#options = options;
@@ -59,8 +59,8 @@ export class TerminalLog {
 
   #absorbNonMemberWarning({ msg, nodes }: LogRecord): boolean {
     const isList = Array.isArray(nodes) && String(msg).includes('not members');
-    if (isList) for (const id of nodes) this.unknownIds.add(id);
-    return isList || this.unknownIds.has(Number(/node (\d+) is not a member/.exec(String(msg))?.[1]));
+    if (isList) for (const id of nodes) this.#nonMemberIds.add(id);
+    return isList || this.#nonMemberIds.has(Number(/node (\d+) is not a member/.exec(String(msg))?.[1]));
   }
 
   #hold(line: string, source: LineSource): void {

@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { describe, expect, it } from 'vitest';
-import { forEachLine, jsonFormat, prettyFormat } from '../../../../src/cli/commands/spawn/spawner.ts';
+import { forEachLine, jsonFormat, prettyFormat } from '../../../../src/cli/commands/spawn/node-output.ts';
 import { createPretty } from '../../../../src/cli/terminal/log.ts';
 
 async function linesOf(...chunks: (string | Buffer)[]): Promise<string[]> {

@@ -1,9 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import {
-  describeCluster,
-  SpawnedCluster,
-  type SpawnedNode,
-} from '../../../../src/cli/commands/spawn/spawned-cluster.ts';
+import { describeCluster } from '../../../../src/cli/commands/spawn/banner.ts';
+import { SpawnedCluster, type SpawnedNode } from '../../../../src/cli/commands/spawn/spawned-cluster.ts';
 import { createManualClock, fakeConfig } from '../../fake-cluster.ts';
 
 function createView(nodeCount: number, voters: number[] = []) {
@@ -24,13 +21,21 @@ function createView(nodeCount: number, voters: number[] = []) {
         pid: state === 'down' ? undefined : 700 + id,
         leadership: { leader: 0, term: 0 },
         voters,
+        members: voters,
         skipsHttpPort: false,
       });
       view.checkServing();
     }
   };
   const follow = (id: number, leader: number, term: number) =>
-    nodes.set(id, { state: 'serving', pid: 700 + id, leadership: { leader, term }, voters, skipsHttpPort: false });
+    nodes.set(id, {
+      state: 'serving',
+      pid: 700 + id,
+      leadership: { leader, term },
+      voters,
+      members: voters,
+      skipsHttpPort: false,
+    });
   // Like the spawner, this knows all nodes before any of them reports.
   for (const { id } of config.nodes)
     nodes.set(id, {
@@ -38,6 +43,7 @@ function createView(nodeCount: number, voters: number[] = []) {
       pid: undefined,
       leadership: { leader: 0, term: 0 },
       voters: [],
+      members: [],
       skipsHttpPort: false,
     });
   become('starting', ...config.nodes.map(({ id }) => id));
@@ -51,6 +57,13 @@ describe('SpawnedCluster', () => {
     follow(2, 3, 5);
     follow(3, 0, 6);
     expect(view.leader).toBe(3);
+  });
+
+  it('does not count the listed nodes that are not members toward the majority', () => {
+    const { view, clock, become, announced } = createView(3, [1]);
+    become('serving', 1);
+    clock.timers[0]?.fire();
+    expect({ announced: announced(), nonMembers: view.nonMembers }).toEqual({ announced: 1, nonMembers: [2, 3] });
   });
 
   it('names the voters that the configuration lacks', () => {

@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import type { Logger } from '../../../../src/base/logger.ts';
+import type { LineSource } from '../../../../src/cli/commands/spawn/node-output.ts';
 import type { SpawnedCluster } from '../../../../src/cli/commands/spawn/spawned-cluster.ts';
-import { type LineSource, type Spawner, startSpawner } from '../../../../src/cli/commands/spawn/spawner.ts';
+import { type Spawner, startSpawner } from '../../../../src/cli/commands/spawn/spawner.ts';
 import { restartDelayMs } from '../../../../src/cli/commands/spawn/supervisor.ts';
 import { bundleProgram } from '../../../support/bundle.ts';
 import {
