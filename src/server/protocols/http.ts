@@ -244,8 +244,13 @@ function missingItemReply(slot: Slot): Buffer {
   return ifMatch === '' ? ITEM_NOT_FOUND : conditionFailed(ifMatch);
 }
 
-const VALUE_HEADERS =
-  'content-type: application/octet-stream\r\ncache-control: no-cache\r\nx-content-type-options: nosniff\r\ncontent-length: ';
+/**
+ * ETags begin again in a new cluster at the same address, so a cache that revalidated its copy could get a 304 for
+ * another cluster's value. On a 304, this header makes a browser drop a copy that an older node let it store.
+ */
+const NO_STORE = 'cache-control: no-store\r\n';
+const NOT_MODIFIED_HEADERS = `${NO_STORE}\r\n`;
+const VALUE_HEADERS = `content-type: application/octet-stream\r\n${NO_STORE}x-content-type-options: nosniff\r\ncontent-length: `;
 
 function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   const { isHead, ifMatch, ifNoneMatch } = slotResponseOptions(slot);
@@ -256,10 +261,10 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   const { output } = context;
   const isNotModified = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
   writeHead(slot, isNotModified ? '304 Not Modified\r\n' : '200 OK\r\n', context);
-  // Always sent, because a cache keeps the headers that a 304 omits, and `touch` can remove a TTL without a new ETag.
+  // Always sent, because a client may keep the headers that a 304 omits, and `touch` can remove a TTL without a new ETag.
   const ttlSeconds = Number.isFinite(item.expiresAtMs) ? ttlSecondsLeft(item.expiresAtMs, freshNowMs(context)) : -1;
   output.latin1(`etag: "${item.cas}"\r\nraftkv-ttl: ${ttlSeconds}\r\n`);
-  output.latin1(isNotModified ? 'cache-control: no-cache\r\n\r\n' : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
+  output.latin1(isNotModified ? NOT_MODIFIED_HEADERS : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);
   if (!isNotModified && !isHead) output.value(slot.key, item);
 }
 

@@ -32,7 +32,7 @@ describe('an item over HTTP', () => {
     expect(stored).toMatchObject({ status: 204, headers: { etag: '"1"' } });
     const read = await ask('GET /items/a%20%00b');
     expect(read).toMatchObject({ status: 200, body: body.toString('latin1'), headers: { etag: '"1"' } });
-    expect(read.headers).toMatchObject({ 'content-type': 'application/octet-stream', 'cache-control': 'no-cache' });
+    expect(read.headers).toMatchObject({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' });
     const head = await ask('HEAD /items/a%20%00b');
     expect(head).toMatchObject({ status: 200, body: '', headers: { 'content-length': '8' } });
     expect((await ask('DELETE /items/a%20%00b')).status).toBe(204);
@@ -40,6 +40,25 @@ describe('an item over HTTP', () => {
     const missing = await ask('GET /items/a%20%00b');
     expect(JSON.parse(missing.body)).toMatchObject({ code: 'NOT_FOUND' });
     expect((await ask('HEAD /items/a%20%00b')).body).toBe('');
+  });
+
+  it('may not be stored by a cache, because another cluster can have the same ETag', async () => {
+    const { ask } = await serveHttp();
+    await ask('PUT /items/a', { body: 'green' });
+    for (const method of ['GET', 'HEAD'])
+      for (const [path, headers, status] of [
+        ['/items/a', {}, 200],
+        ['/items/a', { 'if-none-match': '"1"' }, 304],
+        ['/items/a', { 'if-match': '"9"' }, 412],
+        ['/items/missing', {}, 404],
+        ['/items?key=a', {}, 200],
+        ['/items', {}, 200],
+        ['/locks', {}, 200],
+      ] as const)
+        expect(await ask(`${method} ${path}`, { headers }), `${method} ${path}`).toMatchObject({
+          status,
+          headers: { 'cache-control': 'no-store' },
+        });
   });
 
   it('is shared with the other protocols', async () => {
