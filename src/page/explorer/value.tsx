@@ -5,7 +5,7 @@ import type { FormView } from '../editing/view.ts';
 import { TextEditor } from '../editor/text-editor.ts';
 import { bytesOf, type Editable, fromEditable } from '../store/editable.ts';
 import { hexDump, isBinary } from '../store/formatting.ts';
-import { isJsonContainer, isOneLineJson } from '../store/json.ts';
+import { canFormatJson, isJsonContainer } from '../store/json.ts';
 import type { Dispatch } from './use-editing.ts';
 import { useSettled } from './use-settled.ts';
 
@@ -29,7 +29,7 @@ export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
   const { value } = form;
   const settled = useSettled(value);
   const isFormatted = !!value.formattedFrom;
-  const canFormat = useMemo(() => !!settled.formattedFrom || isJson(settled, isOneLineJson), [settled]);
+  const canFormat = useMemo(() => !!settled.formattedFrom || isJson(settled, canFormatJson), [settled]);
   const { host, error } = useEditor(props, settled);
   const setFocus = (isFocused: boolean) => dispatch({ kind: 'focus', isFocused });
   // Not every browser reports that a removed element has lost the focus.

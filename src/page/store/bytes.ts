@@ -6,8 +6,9 @@ export type Bytes = string;
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
 
+/** A run takes in ASCII too, because each call of a browser's `TextEncoder` is slow. */
 export function encodeUtf8(text: string): Bytes {
-  return text.replace(/\P{ASCII}{1,1024}/gu, (run) => String.fromCharCode(...encoder.encode(run)));
+  return text.replace(/\P{ASCII}.{0,1023}/gsu, (run) => String.fromCharCode(...encoder.encode(run)));
 }
 
 /** Returns null unless the bytes are valid UTF-8. */
@@ -33,7 +34,9 @@ export const HIDDEN = /(?![\t\n]|(?<=\P{ASCII})\p{Join_Control})[\p{Cc}\p{Cf}\p{
 
 const escapeAll = (bytes: Bytes): string => bytes.replace(/./gs, (byte) => `\\x${hexOf(byte)}`);
 
-export const escapeHidden = (text: string): string => text.replace(HIDDEN, (hidden) => escapeAll(encodeUtf8(hidden)));
+/** Avoids `encodeUtf8`, because a text can have millions of hidden characters. */
+export const escapeHidden = (text: string): string =>
+  text.replace(HIDDEN, (hidden) => encodeURIComponent(hidden).toLowerCase().replaceAll('%', '\\x'));
 
 function escapeUnprintable(bytes: Bytes): string {
   const text = decodeUtf8(bytes);

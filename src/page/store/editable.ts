@@ -1,5 +1,5 @@
 import { type Bytes, decodeUtf8, encodeUtf8, escapeValue, unescapeValue } from './bytes.ts';
-import { formatJson, hasRegularSpacing, isOneLineJson, respaceJson } from './json.ts';
+import { canFormatJson, formatJson, hasRegularSpacing, respaceJson } from './json.ts';
 
 /** A value as the text of an editor, with what it takes to convert that text back to the same bytes. */
 export interface Editable {
@@ -26,7 +26,7 @@ const NEEDS_ESCAPES = /(?![\t\n])[\p{Cc}\ufeff\u202d\u202e]/u;
 export function toEditable(value: Bytes, formatsJson: FormatsJson = false): Editable {
   const hasBom = value.startsWith(BOM);
   const content = hasBom ? value.slice(BOM.length) : value;
-  const isFormatted = formatsJson && isOneLineJson(content) && (formatsJson === true || hasRegularSpacing(content));
+  const isFormatted = formatsJson && canFormatJson(content) && (formatsJson === true || hasRegularSpacing(content));
   const formatted = isFormatted && formatJson(content);
   return { ...textOf(formatted || content), ...(hasBom && { hasBom }), ...(formatted && { formattedFrom: content }) };
 }

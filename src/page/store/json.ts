@@ -1,14 +1,14 @@
-import { diff } from '@codemirror/merge';
+import { diff } from './diff.ts';
 
 /** Changes the white space of JSON. It copies the tokens, as parsing would round numbers and drop duplicate keys. */
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:]+/g;
 /** Without a limit, the indentation of deeply nested arrays would take quadratic space. */
 const INDENT_LEVELS_MAX = 20;
-/** Beyond this many changed tokens, the comparison settles for a coarser result instead of taking quadratic time. */
-const CHANGED_TOKENS_MAX = 2000;
-/** Tokens are compared as characters below the surrogates. A collision can only misplace a space. */
-const TOKEN_CODES = 0xd800;
+/** Even so, indentation can make a value 40 times as large. This is enough for the largest item of ordinary records. */
+const INDENTATION_CHARACTERS_MAX = 8 * 1024 * 1024;
+/** Enough to find about 2,000 changed tokens one by one. A coarser result can only misplace a space. */
+const TOKEN_STEPS_MAX = 4_000_000;
 
 export function isJsonContainer(text: string): boolean {
   try {
@@ -18,7 +18,25 @@ export function isJsonContainer(text: string): boolean {
   }
 }
 
-export const isOneLineJson = (text: string): boolean => !/[\r\n]/.test(text.trim()) && isJsonContainer(text);
+const isOneLineJson = (text: string): boolean => !/[\r\n]/.test(text.trim()) && isJsonContainer(text);
+
+export const canFormatJson = (text: string): boolean =>
+  indentationOf(text) <= INDENTATION_CHARACTERS_MAX && isOneLineJson(text);
+
+/** Estimates how many characters `formatJson` would add, without building the text. */
+function indentationOf(json: string): number {
+  let [characters, depth, isInString] = [0, 0, false];
+  for (let at = 0; at < json.length; at++) {
+    const character = json[at];
+    if (character === '"') isInString = !isInString;
+    else if (character === '\\') at++;
+    else if (!isInString && (character === ',' || isOpener(character) || isCloser(character))) {
+      if (character !== ',') depth += isOpener(character) ? 1 : -1;
+      characters += 1 + 2 * Math.min(depth, INDENT_LEVELS_MAX);
+    }
+  }
+  return characters;
+}
 
 const tokensOf = (json: string): string[] => json.match(TOKEN) ?? [];
 
@@ -92,11 +110,9 @@ function usualSpaces(tokens: readonly string[], spaces: readonly string[]): Map<
 function originsOf(tokens: readonly string[], oldTokens: readonly string[]): (number | undefined)[] {
   // A comparison would take `[1, 2,3]` to `[2, 3,4]` for a deletion and an insertion.
   if (tokens.map(shapeOf).join('') === oldTokens.map(shapeOf).join('')) return tokens.map((_, at) => at);
-  const codes = new Map([...tokens, ...oldTokens].map((token, at) => [token, String.fromCharCode(at % TOKEN_CODES)]));
-  const encode = (list: readonly string[]) => list.map((token) => codes.get(token)).join('');
   const origins: (number | undefined)[] = [];
   let origin = 0;
-  for (const { fromA, toA, toB } of diff(encode(oldTokens), encode(tokens), { scanLimit: CHANGED_TOKENS_MAX })) {
+  for (const { fromA, toA, toB } of diff(oldTokens, tokens, TOKEN_STEPS_MAX)) {
     while (origin < fromA) origins.push(origin++);
     while (origins.length < toB) origins.push(undefined);
     origin = toA;

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { encodeUtf8, keyText, unescapeBytes } from '../../../src/page/store/bytes.ts';
 import { fromEditable, toEditable } from '../../../src/page/store/editable.ts';
 import { ttlText } from '../../../src/page/store/formatting.ts';
@@ -93,6 +93,25 @@ it('keeps the spacing of a large array that is replaced by another', { tags: ['l
     `[${Array.from({ length }, (_, i) => (i * step) % 997).join(', ')}]`;
   const edited = arrayOf(100_001, 7);
   expect(fromEditable({ ...toEditable(arrayOf(100_000, 3), true), text: formatJson(edited) ?? '' })).toBe(edited);
+});
+
+it('saves an edit to repetitive JSON without searching it again for each token', () => {
+  const zeros = '0, '.repeat(3000);
+  const edited = `[[1], ${zeros}2]`;
+  const editable = { ...toEditable(`[3, ${zeros}4]`, true), text: formatJson(edited) ?? '' };
+  const searches = vi.spyOn(String.prototype, 'indexOf');
+  const saved = fromEditable(editable);
+  const count = searches.mock.calls.length;
+  searches.mockRestore();
+  expect(saved).toBe(edited);
+  expect(count).toBeLessThan(100);
+});
+
+it('does not format JSON that indentation would make many megabytes larger', () => {
+  const nested = (depth: number) => '['.repeat(depth) + ']'.repeat(depth);
+  expect(toEditable(nested(200_000), true).text.length).toBe(400_000);
+  expect(toEditable(nested(1000), true).formattedFrom).toBeDefined();
+  expect(toEditable(JSON.stringify([`"${nested(200_000)}`]), true).formattedFrom).toBeDefined();
 });
 
 it('does not take a folder with an asterisk for a pattern', () => {
