@@ -47,6 +47,20 @@ describe.skipIf(!hasBrowser)(`the data page (skipped without ${CHROMIUM})`, () =
     expect((await site.get('race'))?.value).toBe('later');
   });
 
+  it('keeps an edit whose difference is too large to show, and saves it on request', async () => {
+    const recordsOf = (stock: number) =>
+      JSON.stringify(Array.from({ length: 20_000 }, (_, id) => ({ id, name: `item ${id}`, stock: stock + id })));
+    await site.set('records', recordsOf(0));
+    const page = await site.open('#key=records');
+    for (const key of ['Control+Home', 'ArrowRight', '7', ',']) await field(page).press(key);
+    await site.set('records', recordsOf(1));
+    await press(page, 'Show the difference');
+    await see(page, 'The difference is too large to show');
+    await press(page, 'Overwrite with my version');
+    await see(page, 'Saved records.');
+    expect((await site.get('records'))?.value === `[7,${recordsOf(0).slice(1)}`).toBe(true);
+  });
+
   it('breaks only the lock that was confirmed, and the waiter takes over', async () => {
     await site.set('lock:a', lockValue('web-1'), { ttl: 900 });
     const page = await site.open('');

@@ -1,12 +1,9 @@
 import { uncollapseUnchanged, unifiedMergeView } from '@codemirror/merge';
 import { EditorState } from '@codemirror/state';
 import { EditorView } from '@codemirror/view';
-import { escapeHidden } from '../store/bytes.ts';
+import type { Comparison } from './comparison.ts';
 import { replaceText } from './place.ts';
 import { mountView } from './setup.ts';
-
-/** After this long, the comparison settles for a coarser result, so that typing stays fluent. */
-const COMPARISON_MS_MAX = 50;
 
 /** A read-only document that marks what saving the user's text would remove from the stored one, and add to it. */
 export class DifferenceView {
@@ -22,16 +19,16 @@ export class DifferenceView {
     this.#view = mountView(host, 'Difference', [EditorState.readOnly.of(true), listener]);
   }
 
-  /** Invisible characters are escaped, because CodeMirror does not mark them in deleted lines. */
-  show(stored: string, mine: string): void {
+  show({ stored, mine, changes }: Comparison): void {
     const marks = unifiedMergeView({
-      original: escapeHidden(stored),
+      original: stored,
       mergeControls: false,
       gutter: false,
       collapseUnchanged: { margin: 1, minSize: 3 },
-      diffConfig: { timeout: COMPARISON_MS_MAX },
+      // CodeMirror modifies the array.
+      diffConfig: { override: () => [...changes] },
     });
-    const follow = replaceText(this.#view, escapeHidden(mine), marks);
+    const follow = replaceText(this.#view, mine, marks);
     this.#view.dispatch({ effects: this.#expanded.splice(0).map((start) => uncollapseUnchanged.of(follow(start))) });
   }
 

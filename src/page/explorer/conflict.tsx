@@ -1,8 +1,9 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { FormView } from '../editing/view.ts';
+import { type Comparison, comparableText, compare } from '../editor/comparison.ts';
 import { DifferenceView } from '../editor/difference.ts';
 import type { Bytes } from '../store/bytes.ts';
-import { type Editable, toEditable } from '../store/editable.ts';
+import type { Editable } from '../store/editable.ts';
 import { useSettled } from './use-settled.ts';
 
 const WARNINGS = {
@@ -49,15 +50,28 @@ export function Conflict({
 }
 
 function Difference({ stored, mine }: { stored: Bytes; mine: Editable }) {
+  const { text, formattedFrom } = useSettled(mine);
+  const storedText = useMemo(() => comparableText(stored, !!formattedFrom), [stored, formattedFrom]);
+  const comparison = useMemo(() => (storedText === null ? null : compare(storedText, text)), [storedText, text]);
+  if (comparison) return <MarkedText comparison={comparison} />;
+  return (
+    <figure>
+      <figcaption>
+        The difference is too large to show. Your edit is kept. To read the stored version, open this item in another
+        tab.
+      </figcaption>
+    </figure>
+  );
+}
+
+function MarkedText({ comparison }: { comparison: Comparison }) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<DifferenceView | null>(null);
-  const { text, formattedFrom } = useSettled(mine);
-  const storedText = useMemo(() => toEditable(stored, !!formattedFrom).text, [stored, formattedFrom]);
   useLayoutEffect(() => {
     view.current = host.current && new DifferenceView(host.current);
     return () => view.current?.destroy();
   }, []);
-  useLayoutEffect(() => view.current?.show(storedText, text), [storedText, text]);
+  useLayoutEffect(() => view.current?.show(comparison), [comparison]);
   return (
     <figure>
       <div ref={host} class="code" />
