@@ -177,7 +177,7 @@ export async function readRequiredMeta(disk: Disk, directory: string): Promise<M
  * Looks for the cluster name in the log, then the snapshots, then `meta`, since any of them may be corrupt. Returns
  * null if none has it.
  */
-async function findClusterName(disk: Disk, directory: string): Promise<string | null> {
+export async function findClusterName(disk: Disk, directory: string): Promise<string | null> {
   const wal = join(directory, WAL_DIRECTORY);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const header = readSegmentHeader(await readFile(disk, join(wal, segmentName(number)), SECTOR_BYTES));

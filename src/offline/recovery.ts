@@ -3,7 +3,7 @@ import { SnapshotLoader } from '../kv/snapshot.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
 import type { Disk } from '../storage/disk/disk.ts';
-import { checkOwnership } from '../storage/meta.ts';
+import type { MetaContent } from '../storage/meta.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';
 import type { LogBase } from '../storage/wal/types.ts';
 import type { BootstrapTarget, InitialState } from './bootstrap.ts';
@@ -17,6 +17,7 @@ import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.t
 /**
  * Returns the initial state for a new cluster: the newest intact snapshot with the intact part of the log applied. A
  * corrupt log is repaired first, as at node startup; nothing else is modified.
+ * @param node its `directory` is the node's data directory, or a copy that the node set aside
  * @param readOnlyView a read-only view of the node's disk
  * @param quarantineDirectory where corrupt log files are moved
  * @throws RaftkvError BACKUP_INVALID if there is no usable data; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED
@@ -26,9 +27,8 @@ export async function recoverState(
   readOnlyView: Disk,
   quarantineDirectory: string,
 ): Promise<InitialState> {
-  const { disk, directory, clusterName, nodeId, walSegmentBytes, random } = node;
-  const meta = await readRequiredMeta(readOnlyView, directory).catch(ignoreCorruptMeta);
-  if (meta !== null) checkOwnership(meta, directory, clusterName, nodeId, 'Check --config and --id.');
+  const { disk, directory, clusterName, walSegmentBytes, random } = node;
+  const meta = await readMetaIfIntact(readOnlyView, directory);
   const { state, snapshotBase } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
   let last = snapshotBase;
   /** The log has a different term at the snapshot's index, so none of its later entries may be applied. */
@@ -52,20 +52,31 @@ export async function recoverState(
     },
   });
   const { index, term } = last;
-  if (index === 0)
-    throw new RaftkvError('BACKUP_INVALID', `${directory} has neither an intact snapshot nor an intact log`);
+  if (index === 0) throw noUsableDataError(directory);
   // The node may already have voted in the highest term that it has seen.
   const currentTerm = Math.max(term, log?.hardState?.term ?? 0) + 1;
   return { state, index, term, currentTerm };
 }
 
-/** Recovery can proceed without `meta`, because the log and the snapshots may be enough. */
-function ignoreCorruptMeta(error: unknown): null {
-  if (error instanceof RaftkvError && error.code === 'META_DAMAGED') return null;
-  throw error;
+export function noUsableDataError(directory: string): RaftkvError {
+  return new RaftkvError(
+    'BACKUP_INVALID',
+    `${directory} has neither an intact snapshot nor an intact log`,
+    'Keep this directory. Look for data on the other nodes with `raftkv log verify`, or use a backup with `raftkv snapshot restore`.',
+  );
 }
 
-async function loadNewestSnapshot(
+/** Recovery can proceed without `meta`, because the log and the snapshots may be enough. */
+export async function readMetaIfIntact(disk: Disk, directory: string): Promise<MetaContent | null> {
+  try {
+    return await readRequiredMeta(disk, directory);
+  } catch (error) {
+    if (error instanceof RaftkvError && error.code === 'META_DAMAGED') return null;
+    throw error;
+  }
+}
+
+export async function loadNewestSnapshot(
   disk: Disk,
   directory: string,
   clusterName: string,

@@ -28,6 +28,7 @@ export const META_VERSIONS: FormatVersions = { oldest: 3, newest: 3 };
 export const META_FILE_NAME = 'meta';
 export const WAL_DIRECTORY = 'wal';
 export const SNAPSHOTS_DIRECTORY = 'snapshots';
+export const DAMAGED_DIRECTORY = 'damaged';
 /** Far larger than any real `meta` file. Avoids reading an unrelated large file into memory. */
 const META_BYTES_MAX = 64 * 1024;
 
@@ -255,7 +256,7 @@ function metaCorruptError(path: string, problem: string): RaftkvError {
   return new RaftkvError(
     'META_DAMAGED',
     `${path} ${problem}`,
-    'Check the disk and keep a copy of the data directory. Rebuild the cluster from the intact data with `raftkv recover`, or from a backup with `raftkv snapshot ' +
-      'restore`. Do not put back an older copy of the directory.',
+    'Check the disk and keep a copy of the data directory. Rebuild the cluster from the intact data with `raftkv recover --force-new-cluster --id ID`, ' +
+      'or from a backup with `raftkv snapshot restore`. Do not put back an older copy of the directory.',
   );
 }

@@ -11,11 +11,13 @@ import {
 } from '../../kv/operations/batch.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { Op } from '../../kv/operations/operations.ts';
+import { type DataCopy, findNewerSetAsideCopy, surveyCopy } from '../../offline/copies.ts';
 import { readOnlyDisk, withNodeStopped } from '../../offline/directory.ts';
 import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
+import { DAMAGED_DIRECTORY } from '../../storage/meta.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -156,14 +158,20 @@ function summarizeCommands(bytes: Buffer): CommandSummary[] {
 
 /** Verifies every file and returns the exit code: success if all are intact. @throws RaftkvError see `examineNode` */
 export async function logVerifyCommand(directory: string, { json }: { readonly json: boolean }): Promise<number> {
-  const examination = await withNodeStopped(directory, () =>
-    readWithProgress(directory, (disk) => examineNode({ disk, directory })),
+  const { examination, latest } = await withNodeStopped(directory, () =>
+    readWithProgress(directory, async (disk) => {
+      const examination = await examineNode({ disk, directory });
+      if (json) return { examination, latest: null };
+      const setAside = await findNewerSetAsideCopy(disk, directory);
+      // An intact log already shows where the data ends.
+      return { examination, latest: setAside ?? (examination.log === null ? await surveyCopy(disk, directory) : null) };
+    }),
   );
-  print(json ? describeAsJson(directory, examination) : describeExamination(directory, examination));
+  print(json ? describeAsJson(directory, examination) : describeExamination(directory, examination, latest));
   return examination.findings.some(({ fault }) => fault !== null) ? EXIT_FAILURE : EXIT_OK;
 }
 
-function describeExamination(directory: string, examination: Examination): string {
+function describeExamination(directory: string, examination: Examination, latest: DataCopy | null): string {
   const { findings, meta, snapshots, log } = examination;
   const lines: string[] = [];
   if (meta !== null) {
@@ -191,13 +199,18 @@ function describeExamination(directory: string, examination: Examination): strin
   }
   const faults = findings.flatMap(({ fault }) => (fault === null ? [] : [fault]));
   for (const { code, message } of faults) lines.push(`DAMAGED    ${message} (${code})`);
-  const damagedDirectory = join(directory, 'damaged');
-  if (existsSync(damagedDirectory))
-    lines.push(`note       files previously found to be corrupt are in ${damagedDirectory}`);
+  const damagedDirectory = join(directory, DAMAGED_DIRECTORY);
+  if (latest !== null)
+    lines.push(`note       the node's intact data ends with entry ${latest.index} of term ${latest.term}`);
+  if (latest !== null && latest.directory !== directory)
+    lines.push(`note       that data is in ${latest.directory}; keep it, because \`raftkv recover\` needs it`);
+  else if (existsSync(damagedDirectory))
+    lines.push(`note       files that the node set aside are in ${damagedDirectory}`);
   const verdict =
     faults.length === 0
       ? 'All files are intact.'
-      : 'Nothing was changed. A cluster member repairs itself automatically when it starts: see docs/guides/troubleshooting.md, "A disk was lost or corrupted".';
+      : 'Nothing was changed. If a majority of the nodes is intact, this node repairs itself when it starts. Otherwise, `raftkv recover` continues with the ' +
+        'remaining data. See docs/guides/troubleshooting.md, "A disk was lost or corrupted".';
   return `${lines.join('\n')}\n\n${verdict}\n`;
 }
 

@@ -4,10 +4,13 @@ import { RaftkvError } from '../../base/errors.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { bootstrapCluster } from '../../offline/bootstrap.ts';
+import { findNewerSetAsideCopy, surveyCopy } from '../../offline/copies.ts';
 import { completeReplacement, replaceData, withLockedDirectory } from '../../offline/directory.ts';
 import { examineNode } from '../../offline/examination.ts';
-import { recoverState } from '../../offline/recovery.ts';
+import { noUsableDataError, readMetaIfIntact, recoverState } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
+import { checkOwnership, DAMAGED_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
+import { findInterruptedRepairSegment } from '../../storage/segments/files.ts';
 import { bootstrapSettings } from '../files/bootstrap-settings.ts';
 import { type CommonOptions, requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
@@ -20,6 +23,8 @@ import { readWithProgress } from '../terminal/read-progress.ts';
  *
  *   node-N: latest intact snapshot + all later entries, committed or not ─▶ node-N/unfinished ─▶ node-N
  *                                                          the old files ─▶ node-N/before-recovery-<time>
+ *
+ * The snapshot and the entries come from node-N/damaged/<time> if the node has set aside newer data than it has now.
  */
 
 export interface RecoverOptions extends CommonOptions {
@@ -49,19 +54,28 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   }
   await withLockedDirectory(directory, async (disk) => {
     await completeReplacement(disk, directory);
-    print(await describeRecoveryPlan(config, id, directory));
+    const source = await readWithProgress(directory, (view) => chooseSource(config, id, view));
+    print(await describeRecoveryPlan(config, id, source));
     if (!options.yes) await promptForConfirmation();
-    await recover(config, id, directory, disk);
+    await recover(config, id, source, disk);
   });
 }
 
-async function describeRecoveryPlan(config: Config, id: number, directory: string): Promise<string> {
-  const { meta, snapshots, log, findings } = await readWithProgress(directory, (disk) =>
-    examineNode({ disk, directory }),
+/** Returns the directory that has the node's most recent data. */
+async function chooseSource(config: Config, id: number, view: Disk): Promise<string> {
+  const directory = nodeDirectory(config, id);
+  const meta = await readMetaIfIntact(view, directory);
+  if (meta !== null) checkOwnership(meta, directory, config.cluster, id, 'Check --config and --id.');
+  return (await findNewerSetAsideCopy(view, directory))?.directory ?? directory;
+}
+
+async function describeRecoveryPlan(config: Config, id: number, source: string): Promise<string> {
+  const { meta, snapshots, log, findings } = await readWithProgress(source, (disk) =>
+    examineNode({ disk, directory: source }),
   );
-  const lines = [`Node ${id} of cluster ${config.cluster}, in ${directory}:`];
+  const lines = [`Node ${id} of cluster ${config.cluster}, in ${source}:`];
   const newest = snapshots.at(-1);
-  const { lastIndex, lastTerm } = log ?? { lastIndex: newest?.index ?? 0, lastTerm: newest?.term ?? 0 };
+  const { lastIndex, lastTerm } = log ?? (await readWithProgress(source, (disk) => findIntactEnd(disk, source)));
   const committed = Math.max(log?.hardState?.commitIndex ?? 0, newest?.index ?? 0);
   lines.push(
     `  the log ends with entry ${lastIndex} of term ${lastTerm}; entries up to ${committed} are known to be committed`,
@@ -81,6 +95,19 @@ async function describeRecoveryPlan(config: Config, id: number, directory: strin
   return `${lines.join('\n')}\n`;
 }
 
+/**
+ * Returns where the data of a directory without an intact log ends.
+ * @throws RaftkvError BACKUP_INVALID if there is none. The repair would otherwise move away a log that lacks only its
+ * snapshot, and recover nothing.
+ */
+async function findIntactEnd(view: Disk, source: string): Promise<{ lastIndex: number; lastTerm: number }> {
+  const end = await surveyCopy(view, source);
+  // A log cannot be read until its interrupted repair is completed.
+  if (end === null && findInterruptedRepairSegment(await view.list(join(source, WAL_DIRECTORY))) === null)
+    throw noUsableDataError(source);
+  return { lastIndex: end?.index ?? 0, lastTerm: end?.term ?? 0 };
+}
+
 async function promptForConfirmation(): Promise<void> {
   if (process.stdin.isTTY !== true)
     throw new UsageError('stdin is not a terminal, so confirmation is not possible: pass --yes');
@@ -88,24 +115,26 @@ async function promptForConfirmation(): Promise<void> {
   if (answer?.trim() !== 'yes') throw new UsageError('nothing was changed');
 }
 
-async function recover(config: Config, id: number, directory: string, disk: Disk): Promise<void> {
+async function recover(config: Config, id: number, source: string, disk: Disk): Promise<void> {
+  const directory = nodeDirectory(config, id);
   const node = bootstrapSettings(config, id, disk);
-  const damagedDirectory = join(directory, 'damaged', new Date().toISOString().replaceAll(':', '-'));
-  const beginning = await readWithProgress(directory, (view) =>
-    recoverState({ ...node, directory }, view, damagedDirectory),
+  const damagedDirectory = join(directory, DAMAGED_DIRECTORY, new Date().toISOString().replaceAll(':', '-'));
+  const beginning = await readWithProgress(source, (view) =>
+    recoverState({ ...node, directory: source }, view, damagedDirectory),
   );
   const { result, aside } = await replaceData(disk, directory, (stagingDirectory) =>
     bootstrapCluster(beginning, { ...node, directory: stagingDirectory }),
   );
   const { items } = beginning.state;
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);
+  const kept = [...(source === directory ? [] : [source]), ...(aside === null ? [] : [aside])].join(' and ');
   print(
-    `Node ${id} now forms a new cluster with ${pluralize(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
+    `Node ${id} now forms a new cluster with ${pluralize(items, 'item')}. Its old files are in ${kept}.\n${result.warning}${nextSteps(id, others)}`,
   );
 }
 
 function nextSteps(id: number, others: readonly number[]): string {
-  const next = `Next: start node ${id} (raftkv node --id ${id}) and check its data.\n`;
+  const next = `Next: start node ${id} (raftkv node --id ${id}) and check its data. Until then, keep the old files of all nodes.\n`;
   if (others.length === 0) return next;
   const otherNodes = `node${others.length === 1 ? '' : 's'} ${others.join(', ')}`;
   return `${next}Then move the data directories of ${otherNodes} away, and start them as usual: they will catch up and become voters automatically.\n`;

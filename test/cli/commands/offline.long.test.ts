@@ -50,6 +50,7 @@ import {
 import { digestOf, ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { encodeHardState } from '../../../src/replica/log/hard-state.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
+import { openMeta } from '../../../src/storage/meta.ts';
 import {
   encodeSnapshotTrailer,
   readSnapshotTrailer,
@@ -693,6 +694,72 @@ describe('raftkv recover --force-new-cluster', () => {
     await recoverCommand(options());
     expect(output).toContain('problem: the log file');
     expect(output).toContain('now forms a new cluster with 2 items');
+  });
+
+  /** Does what a node does when it starts without an intact `meta`, and returns where it moved the data. */
+  async function setAside(directory: string, day: number): Promise<string> {
+    const target = join(directory, 'damaged', `2026-01-0${day}T00-00-00.000Z`);
+    const node = { disk: fileDisk, directory, clusterName: 'demo', nodeId: 1 };
+    await openMeta({ ...node, newDirectoryId: () => 9, onDamage: async () => target });
+    return target;
+  }
+  const loseMeta = (directory: string) => rmSync(join(directory, 'meta'));
+
+  it.each([
+    ['missing', loseMeta],
+    ['corrupt', (directory: string) => flip(join(directory, 'meta'), 30)],
+  ])('uses and keeps the snapshot and the log that were set aside because meta was %s', async (_what, damage) => {
+    const directory = await makeNode(1);
+    damage(directory);
+    const source = await setAside(directory, 1);
+    writeFileSync(join(directory, 'damaged', '.DS_Store'), '');
+    const before = readFileSync(fileIn(source, 'wal'));
+    await logVerifyCommand(directory, { json: false });
+    expect(output).toContain(`ends with entry 13 of term 4\nnote       that data is in ${source}; keep it`);
+    await recoverCommand(options());
+    expect(output).toContain(`now forms a new cluster with 4 items. Its old files are in ${source} and`);
+    expect(readFileSync(fileIn(source, 'wal')).equals(before)).toBe(true);
+  });
+
+  it('prefers the copy with the latest write to one that was set aside later', async () => {
+    const last = batchOf(3, { d: '', e: '' });
+    stampBatchTime(last, ENTRY_HEADER_BYTES, TIME_MS + 1);
+    const directory = await makeNode(1, { last });
+    loseMeta(directory);
+    await setAside(directory, 1);
+    await makeNode(1);
+    loseMeta(directory);
+    await setAside(directory, 2);
+    await recoverCommand(options());
+    expect(output).toContain('now forms a new cluster with 5 items');
+  });
+
+  it('ignores the data that a node set aside before it was repaired', async () => {
+    const last = batchOf(3, { d: '', neverCommitted: '' });
+    stampBatchTime(last, ENTRY_HEADER_BYTES, TIME_MS + 1);
+    const directory = await makeNode(1, { last });
+    loseMeta(directory);
+    await setAside(directory, 1);
+    await makeNode(1);
+    await recoverCommand(options());
+    expect(output).toContain('now forms a new cluster with 4 items');
+  });
+
+  it('leaves a log in place whose snapshot is missing', async () => {
+    const directory = await makeNode(1);
+    rmSync(fileIn(directory, 'snapshots'));
+    const before = contentsOf(join(directory, 'wal'));
+    await expect(recoverCommand(options())).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
+    expect(contentsOf(join(directory, 'wal'))).toEqual(before);
+  });
+
+  it('says where the intact part of a corrupt log ends, so that nodes can be compared', async () => {
+    const directory = await makeNode(1);
+    writeFileSync(join(directory, 'wal', '0000000000000009.wal'), '');
+    await logVerifyCommand(directory, { json: false });
+    expect(output).toContain("the node's intact data ends with entry 13 of term 4");
+    await recoverCommand(options());
+    expect(output).toContain('the log ends with entry 13 of term 4');
   });
 
   it('changes nothing without the flag, without confirmation, or while the node is running', async () => {
