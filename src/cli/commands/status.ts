@@ -19,6 +19,7 @@ import {
   type NodeReport,
   requireStatusAccess,
 } from '../admin/node-status.ts';
+import { describeRecoverySteps } from '../admin/recovery-steps.ts';
 import { describeRequestIds } from '../admin/request-ids.ts';
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
@@ -75,7 +76,7 @@ export async function statusCommand({ config: file, json, strict, wait }: Status
   const { overview, isOk } =
     wait === undefined ? assess(await collect(), strict) : await waitUntilReady(collect, wait, strict);
   if (!json) requireStatusAccess(overview.reports);
-  print(json ? describeAsJson(overview) : describeAsTable(overview));
+  print(json ? describeAsJson(overview) : describeAsTable(overview) + describeRecoverySteps(config, overview));
   return isOk ? EXIT_OK : EXIT_FAILURE;
 }
 

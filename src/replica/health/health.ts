@@ -12,8 +12,9 @@ import type { ConnectedPeers } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
 
 const QUORUM_LOST_REMEDY =
-  'Restore these nodes with their disks exactly as they were when they last stopped; never use an older copy of a disk. ' +
-  '`raftkv recover --force-new-cluster` continues with the remaining data, and `raftkv snapshot restore` starts from a backup.';
+  'Keep all data directories. If you still have the disks of these nodes exactly as they were when they last stopped, put them back; never use an older copy. ' +
+  'Otherwise stop all nodes, find the one with the latest data with `raftkv log verify DIRECTORY`, and run `raftkv recover --force-new-cluster --id ID` for it. ' +
+  '`raftkv snapshot restore` starts from a backup instead.';
 
 const NODE_LIST_MISMATCH_REMEDY =
   'Use the same complete list of nodes in every configuration file, and restart this node. The first ' +
@@ -67,7 +68,20 @@ export class HealthReporter extends Component {
     const isolationReason =
       nodeListConflict === '' ? foreign?.text || waitingReason : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
     const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
-    return problem || (this.core.leader === NO_NODE && this.#addressMismatch) || this.#logDifference;
+    const isLeaderless = this.core.leader === NO_NODE;
+    return problem || (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference;
+  }
+
+  /**
+   * Describes the loss of every node's data, which leaves no node that knows the voters, or is empty. The configuration
+   * file may list learners, so a mere majority of its nodes would prove nothing.
+   */
+  get #totalLoss(): string {
+    const { id: self, eligibility, configurations } = this.core;
+    if (eligibility.lifecycle !== 'recovering' || configurations.current.voters.length > 0) return '';
+    const lost = this.#connectedPeers.nodesWithDataLoss();
+    const listed = this.context.initial.nodes.map(({ id }) => id);
+    return lost.size > 0 && listed.every((id) => id === self || lost.has(id)) ? lostQuorumText(listed, listed) : '';
   }
 
   /** Describes where the core found this node's log to diverge from a leader's, or is empty if it has not. */
@@ -98,7 +112,10 @@ export class HealthReporter extends Component {
   /** Logs any problems that have not been logged yet. */
   logNewProblems(): void {
     const core = this.core;
-    const lost = core.leader === NO_NODE ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) : '';
+    const lost =
+      core.leader === NO_NODE
+        ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) || this.#totalLoss
+        : '';
     this.#logOnce('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
     this.#logOnce(
       'error',
@@ -148,12 +165,16 @@ export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): s
   for (const group of [voters, votersOutgoing]) {
     const lostVoters = group.filter((id) => lost.has(id));
     if (group.length === 0 || (group.length - lostVoters.length) * 2 > group.length) continue;
-    return (
-      `${nodesText(lostVoters)} lost data, so no majority of intact directories is left among ${nodesText(group)}: ` +
-      'the cluster has stopped to avoid losing acknowledged writes'
-    );
+    return lostQuorumText(lostVoters, group);
   }
   return '';
+}
+
+function lostQuorumText(lost: readonly NodeId[], voters: readonly NodeId[]): string {
+  return (
+    `${nodesText(lost)} lost data, so no majority of intact directories is left among ${nodesText(voters)}: ` +
+    'the cluster has stopped to avoid losing acknowledged writes'
+  );
 }
 
 /**

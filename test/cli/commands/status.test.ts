@@ -108,6 +108,26 @@ describe('raftkv status', () => {
     expect(new Set(output.split(/\s+/))).toEqual(new Set(piped.output.split(/\s+/)));
   });
 
+  const leaderless = (id: number, lifecycle: string, term = 0) => replicaAnswer(id, { leader: 0, lifecycle, term });
+
+  it.each<[what: string, bodies: (string | null)[], isAdvised: boolean]>([
+    ['all nodes lost data', [1, 2, 3].map((id) => leaderless(id, 'recovering')), true],
+    ['two nodes are empty', [leaderless(1, 'normal', 3), ...[2, 3].map((id) => leaderless(id, 'uninitialized'))], true],
+    ['one node lost data and one is down', [leaderless(1, 'normal', 3), leaderless(2, 'recovering'), null], true],
+    [
+      'a majority is intact',
+      [leaderless(1, 'normal', 3), leaderless(2, 'normal', 3), leaderless(3, 'recovering')],
+      false,
+    ],
+    ['a new cluster waits for a node', [leaderless(1, 'uninitialized'), leaderless(2, 'uninitialized'), null], false],
+  ])(
+    'gives the steps of a recovery only if data was lost and no majority is intact: %s',
+    async (_what, bodies, isAdvised) => {
+      const { output } = await status(bodies);
+      expect(output.includes('raftkv recover --force-new-cluster --id ID')).toBe(isAdvised);
+    },
+  );
+
   it('shows every node, and succeeds if a majority agrees on a leader', async () => {
     const { code, output } = await status([answer(1, 3, 2), answer(2, 3, 2), null]);
     expect(code).toBe(0);

@@ -89,6 +89,10 @@ describe('readiness', () => {
     expect(readiness.current().ready).toBe(true);
   });
 
+  it('does not advise adding a node that has lost its data and knows no voters', () => {
+    expect(watch({ lifecycle: 'recovering', leader: 0, voters: [] }).current().reason).toBe('no leader');
+  });
+
   it('reports a health problem or missing membership instead of guessing', () => {
     const reason = (changes: Partial<ReplicaStatus>) => watch(changes).current().reason;
     expect(reason({ healthProblem: 'nodes 1 and 3 have lost data' })).toBe('nodes 1 and 3 have lost data');
