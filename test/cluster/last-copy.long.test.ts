@@ -2,6 +2,7 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
+import { runCommandInProcess } from '../support/command-in-process.ts';
 
 /** Tests that an operator who follows the commands' advice keeps the data when no majority is intact. */
 
@@ -32,7 +33,7 @@ it('brings all items back after every node has lost its meta file twice', async 
 
   await killAll();
   const [, directory = ''] = /raftkv log verify (.*node-2)$/m.exec(stdout) ?? [];
-  expect((await cluster.command('log', 'verify', directory)).stdout).toMatch(/data ends with entry [1-9]/);
+  expect((await runCommandInProcess(['log', 'verify', directory])).stdout).toMatch(/data ends with entry [1-9]/);
   const recovered = await cluster.command('recover', '--force-new-cluster', '--id', '2', '--yes');
   expect(recovered.stdout).toContain('now forms a new cluster with 1 item.');
   await startAll();
