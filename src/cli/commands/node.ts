@@ -9,7 +9,7 @@ import { fatalMessage, isSpawned, sendToParent } from '../../node/messages.ts';
 import { readOpenFilesMax, requireOpenFiles, resourceWarnings, tuneGarbageCollector } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
 import { explainNodeError, readOnlyDisk } from '../../offline/directory.ts';
-import { findOverlookedNodes } from '../../offline/unlisted-nodes.ts';
+import { findOverlookedNodes } from '../files/unlisted-nodes.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type NodeOptions, requireNode } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
-import { RaftkvError } from '../base/errors.ts';
-import { nodeDirectory } from '../config/load.ts';
-import type { Config } from '../config/schema.ts';
-import type { Disk } from '../storage/disk/disk.ts';
-import { readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { nodeDirectory } from '../../config/load.ts';
+import type { Config } from '../../config/schema.ts';
+import type { Disk } from '../../storage/disk/disk.ts';
+import { readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
 
 /**
  * Returns the nodes whose data in `dataDir` a new cluster would overlook: those that the configuration does not list,
