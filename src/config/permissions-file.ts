@@ -4,7 +4,7 @@ import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts'
 import { printable } from '../base/printable.ts';
 import { unquote } from '../base/user-input.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import { locateValues, parseJson } from './json.ts';
+import { isRecord, locateValues, parseJson } from './json.ts';
 import { formatPath, listProblems, type Problem, validateAgainstSchema } from './problems.ts';
 import type { Config } from './schema.ts';
 import { readTextFile } from './text-files.ts';
@@ -132,11 +132,13 @@ export function readPermissionsFile(
   throwIfAny([
     ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
     ...validateAgainstSchema(permissionsSchema, raw).map(withoutUserValue),
+    ...protoEntryProblems(raw, 'users', userSchema).map(withoutUserValue),
+    ...protoEntryProblems(raw, 'quotas', quotaSchema),
   ]);
-  const parsed = permissionsSchema.parse(raw);
-  const users = new Map(Object.entries(parsed.users));
+  const { enforce } = permissionsSchema.parse(raw);
+  const users = new Map(entriesOf(raw, 'users').map(([name, user]) => [name, userSchema.parse(user)]));
   const logins = credentials.map(({ user }) => Buffer.from(user, 'latin1').toString());
-  const quotas = new Map(Object.entries(parsed.quotas));
+  const quotas = new Map(entriesOf(raw, 'quotas').map(([prefix, quota]) => [prefix, quotaSchema.parse(quota)]));
   throwIfAny([...loginProblems(users, logins, tls?.admin === 'mutual'), ...quotaProblems(quotas)]);
   const warnings = [
     ...likelyMistakes(users, logins),
@@ -144,9 +146,23 @@ export function readPermissionsFile(
     ...misspelledQuotas([...quotas.keys()], users),
   ];
   return {
-    permissions: { enforce: parsed.enforce, users, quotas },
+    permissions: { enforce, users, quotas },
     warnings: warnings.map((warning) => printable(`permissionsFile: ${warning}`)),
   };
+}
+
+type Section = 'users' | 'quotas';
+
+/** Reads the file's own entries, because a Zod record silently drops one that is named `__proto__`. */
+function entriesOf(raw: unknown, section: Section): [string, unknown][] {
+  const entries = isRecord(raw) ? raw[section] : undefined;
+  return isRecord(entries) ? Object.entries(entries) : [];
+}
+
+function protoEntryProblems(raw: unknown, section: Section, schema: z.ZodMiniType): Problem[] {
+  const [name, entry] = entriesOf(raw, section).find(([name]) => name === '__proto__') ?? [];
+  if (name === undefined) return [];
+  return validateAgainstSchema(schema, entry).map(({ path, message }) => ({ path: [section, name, ...path], message }));
 }
 
 /** Counts the users and quotas that are not objects, and the prefixes that are not strings. */

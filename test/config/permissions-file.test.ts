@@ -20,6 +20,14 @@ function read(text: string, logins = ['ops'], config = validateConfigObject(CLUS
 }
 
 describe('the permissions file', () => {
+  it('treats __proto__ like any other prefix or user', () => {
+    const file = (quota: string) => `{ "users": { ${OPS}, "__proto__": {} }, "quotas": { "__proto__": ${quota} } }`;
+    const { users, quotas } = read(file('{ "bytesMax": 5 }'), ['ops', '__proto__']).permissions;
+    expect([...users.keys()]).toEqual(['ops', '__proto__']);
+    expect([...quotas]).toEqual([['__proto__', { bytesMax: 5, enforce: true }]]);
+    expect(() => read(file('{}'))).toThrow(/__proto__.*bytesMax: is missing/);
+  });
+
   it('grants only what it lists, and is enforced by default', () => {
     const { permissions, warnings } = read(`{ "$schema": "x", "users": { ${OPS}, "zoë": { "read": ["a"] } } }`, [
       'ops',
