@@ -2,6 +2,7 @@ import * as z from 'zod/mini';
 import { describeHostRule, isHost, isWildcard, normalizeHost } from '../base/addresses.ts';
 import { LOG_LEVELS } from '../base/logger.ts';
 import { NODE_ID_MAX } from '../base/node-names.ts';
+import { LARGEST_ITEM_BYTES } from './bounded-input.ts';
 
 /**
  * The schema of `cluster.json`: every field with its unit, bounds, the reason for the bounds, and default. Environment
@@ -94,7 +95,7 @@ const limitsSchema = z.strictObject(
     /** The maximum item size, counting the key, the value and 59 bytes of overhead, like memcached's -I. */
     itemBytesMax: boundedIntegerWithDefault(MIB, 'bytes', {
       min: KIB,
-      max: 8 * MIB,
+      max: LARGEST_ITEM_BYTES,
       reason: 'an item is one log entry, which must not delay heartbeats for long',
     }),
     /**

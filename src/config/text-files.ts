@@ -1,5 +1,4 @@
-import { closeSync, openSync, readSync } from 'node:fs';
-import { isError } from '../base/errors.ts';
+import { readFileUpTo } from './bounded-input.ts';
 
 /**
  * Reads hand-edited files: the configuration, passwords and certificates. Editors and shells do not always save UTF-8,
@@ -23,7 +22,8 @@ const UTF16_BOMS = [
  * @throws Error whose message refers to the file as "it", for `describeFileError`
  */
 export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' = 'utf-8'): string {
-  const bytes = readBounded(path);
+  const bytes = readFileUpTo(path, TEXT_BYTES_MAX);
+  if (bytes === null) throw new Error(`it is larger than ${TEXT_BYTES_MAX} bytes, so it is probably the wrong file`);
   const detected = UTF16_BOMS.find(({ mark }) => bytes.subarray(0, mark.length).equals(mark));
   const encoding = detected?.encoding ?? defaultEncoding;
   if (encoding === 'latin1') return bytes.toString('latin1').replaceAll('\xef\xbb\xbf', '');
@@ -33,26 +33,6 @@ export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' =
     throw new Error('it contains NUL characters, so it may be UTF-16 without a byte-order mark; save it as UTF-8');
   // Concatenated files can have byte-order marks in the middle too.
   return text.replaceAll('\uFEFF', '');
-}
-
-function readBounded(path: string): Buffer {
-  const file = openSync(path, 'r');
-  try {
-    const bytes = Buffer.alloc(TEXT_BYTES_MAX + 1);
-    let length = 0;
-    // A pipe may return short reads.
-    for (let read = -1; read !== 0 && length < bytes.length; length += read) {
-      read = readSync(file, bytes, length, bytes.length - length, null);
-    }
-    if (length > TEXT_BYTES_MAX)
-      throw new Error(`it is larger than ${TEXT_BYTES_MAX} bytes, so it is probably the wrong file`);
-    return bytes.subarray(0, length);
-  } catch (error) {
-    // Node's EISDIR error from a read does not include the path.
-    throw isError(error) && 'code' in error ? Object.assign(error, { path }) : error;
-  } finally {
-    closeSync(file);
-  }
 }
 
 function tryDecode(bytes: Buffer, encoding: string): string | null {

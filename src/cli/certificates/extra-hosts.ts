@@ -1,5 +1,6 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { readTextFile } from '../../config/text-files.ts';
 import { withTlsFileError } from '../../config/tls-files.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { parseHostPattern } from '../terminal/options.ts';
@@ -16,7 +17,7 @@ const FILE_MODE = 0o644;
 export function readExtraHosts(directory: string): string[] {
   const file = join(directory, FILE_NAME);
   if (!existsSync(file)) return [];
-  return withTlsFileError(file, () => (readFileSync(file, 'utf8').match(/\S+/g) ?? []).map(parseHostPattern));
+  return withTlsFileError(file, () => (readTextFile(file).match(/\S+/g) ?? []).map(parseHostPattern));
 }
 
 /** Adds `given` to the stored names. Returns the names that now apply. */

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
-import { RaftkvError } from '../../../base/errors.ts';
+import { previewValue, RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
+import { readStreamUpTo } from '../../../config/bounded-input.ts';
 import { isRecord } from '../../../config/json.ts';
 import { type Fields, FLAGS_MAX, type PortableItem, parseItem } from '../../files/export-format.ts';
 import { keyText } from '../../terminal/output.ts';
@@ -53,15 +54,9 @@ export function skipItemsRemedy(format: DumpFormat, numbers: readonly number[]):
 }
 
 async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
-  const chunks: Buffer[] = [];
-  let byteLength = 0;
-  for await (const chunk of toUtf8(input)) {
-    byteLength += chunk.length;
-    if (byteLength > DUMP_BYTES_MAX)
-      throw dumpError(`is larger than ${bytesText(DUMP_BYTES_MAX)}`, 'Dump and import one key prefix at a time.');
-    chunks.push(chunk);
-  }
-  const bytes = Buffer.concat(chunks);
+  const bytes = await readStreamUpTo(toUtf8(input), DUMP_BYTES_MAX);
+  if (bytes === null)
+    throw dumpError(`is larger than ${bytesText(DUMP_BYTES_MAX)}`, 'Dump and import one key prefix at a time.');
   if (!isUtf8(bytes)) throw dumpError('is not valid UTF-8', 'Save it as UTF-8.');
   try {
     // Trimming removes a byte-order mark.
@@ -82,7 +77,8 @@ function convertConsul(document: unknown): Dump | null {
     Object.fromEntries(Object.entries(entry).map(([name, value]) => [name.toLowerCase(), value])),
   );
   // The same key in two namespaces is not a repetition, and is reported if its contents differ.
-  const idOf = ({ partition, namespace, key }: Fields) => JSON.stringify([partition || '', namespace || '', key]);
+  const idOf = ({ partition, namespace, key }: Fields) =>
+    JSON.stringify([partition || '', namespace || '', key].map(toScalar));
   const lastOf = new Map(entries.map((entry) => [idOf(entry), entry]));
   const isReplaced = (entry: Fields) => typeof entry['key'] === 'string' && lastOf.get(idOf(entry)) !== entry;
   const items = entries.flatMap((entry, i) => {
@@ -93,7 +89,7 @@ function convertConsul(document: unknown): Dump | null {
   });
   const warnings = [[isReplaced, 'more than once. The last entry is imported.'] as const, ...CONSUL_WARNINGS].flatMap(
     ([applies, text]) => {
-      const keys = [...new Set(entries.filter(applies).map(({ key }) => String(key)))];
+      const keys = [...new Set(entries.filter(applies).map(({ key }) => String(toScalar(key))))];
       return keys.length === 0 ? [] : [`the input has ${describeKeys(keys)} ${text}`];
     },
   );
@@ -123,6 +119,11 @@ const CONSUL_WARNINGS: readonly (readonly [applies: (entry: Fields) => boolean, 
   ],
 ];
 
+/** Converting an object or array to text or a number can throw, for example if it is nested very deeply. */
+function toScalar(value: unknown): unknown {
+  return typeof value === 'object' && value !== null ? previewValue(value) : value;
+}
+
 function areTooLarge(flags: unknown): boolean {
   return typeof flags === 'number' && flags > FLAGS_MAX;
 }
@@ -141,7 +142,7 @@ function convertEtcd(document: unknown): Dump | null {
   const { more, count } = document;
   const kvs = document['kvs'] ?? [];
   if (!isArrayOfObjects(kvs)) return null;
-  if (more === true || (kvs !== document['kvs'] && Number(count) > 0))
+  if (more === true || (kvs !== document['kvs'] && Number(toScalar(count)) > 0))
     throw dumpError('has only some of the keys that etcd found', 'Run etcdctl without --limit or --count-only.');
   const nameOf = ({ key }: Fields) => (typeof key === 'string' ? decodeKey(key) : undefined);
   const describe = (entries: readonly Fields[]) => describeKeys(entries.map((entry) => nameOf(entry) ?? ''));
@@ -150,7 +151,7 @@ function convertEtcd(document: unknown): Dump | null {
       `has keys but no values: ${describe(kvs)}`,
       'Run etcdctl without --keys-only. If all values really are empty, pipe the dump through `jq \'.kvs[].value = ""\'`.',
     );
-  const leased = kvs.filter(({ lease }) => Number(lease ?? 0) !== 0);
+  const leased = kvs.filter(({ lease }) => Number(toScalar(lease) ?? 0) !== 0);
   if (leased.length > 0)
     throw dumpError(
       `has ${describe(leased)} with a "lease", but etcd does not include when a lease expires`,

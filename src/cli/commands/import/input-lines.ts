@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
+import { ITEM_TEXT_BYTES_MAX } from '../../../config/bounded-input.ts';
 
 /** Splits the input of `raftkv import` into lines, however an editor or a shell has saved it. */
 
@@ -27,20 +28,24 @@ const END_OF_FILE = '\x1a';
 
 /**
  * Yields the lines of each chunk of input. Accepts UTF-8 and UTF-16, byte-order marks, and all kinds of line breaks.
- * @param lineBytesMax longer lines are reported, and cut off
+ * @param lineBytesMax longer lines are reported, and cut off. A line that exceeds `ITEM_TEXT_BYTES_MAX` is the last
+ *   one read, because it may never end.
  * @throws RaftkvError IMPORT_INVALID if the input as a whole is not usable
  */
 export async function* readLines(input: AsyncIterable<Buffer>, lineBytesMax: number): AsyncGenerator<InputLine[]> {
   let number = 0;
   /** The start of the current line, in latin1. It stops growing once it is too long. */
   let partial = '';
+  let lineBytes = 0;
   let endedWithReturn = false;
   const append = (text: string) => {
+    lineBytes += text.length;
     if (partial.length <= lineBytesMax) partial += text;
   };
   const endLine = (): InputLine[] => {
     const line = partial;
     partial = '';
+    lineBytes = 0;
     number++;
     if (line.length <= lineBytesMax) return decodeLine(line, number);
     const text = Buffer.from(line, 'latin1').toString('utf8', 0, lineBytesMax);
@@ -59,6 +64,7 @@ export async function* readLines(input: AsyncIterable<Buffer>, lineBytesMax: num
       return endLine();
     });
     append(rest);
+    if (lineBytes > ITEM_TEXT_BYTES_MAX) break;
   }
   yield endLine();
 }

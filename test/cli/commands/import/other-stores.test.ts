@@ -190,3 +190,10 @@ describe.skipIf(isMissing('jq'))('the suggested filters (need jq)', () => {
     expect(results.map(({ replica }) => replica.get(NON_ASCII_KEY)?.flags)).toEqual([42, 0]);
   });
 });
+
+it.each([
+  ['consul', '[{"key":DEEP}]', '"key" must be a string'],
+  ['etcd', '{"header":{},"kvs":[{"key":"YQ==","value":"","lease":DEEP}]}', 'with a "lease"'],
+])('rejects a dump of %s that is nested 100,000 deep', async (format, contents, message) => {
+  await expectRejection(format, contents.replace('DEEP', '['.repeat(100_000) + ']'.repeat(100_000)), message);
+});
