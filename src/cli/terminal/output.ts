@@ -5,7 +5,7 @@ import { printable, printableLines } from '../../base/printable.ts';
 import { CommandError, detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from './exit-codes.ts';
 import { processInvocation } from './invocation.ts';
 import { exitAfterOutput } from './standard-streams.ts';
-import { withRunnableCommands } from './suggested-commands.ts';
+import { adaptMessage } from './suggested-commands.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -43,9 +43,12 @@ export function exitCodeOf(error: unknown, isDetailed = false): number {
   return isDetailed ? detailedExitCodeOf(error) : EXIT_FAILURE;
 }
 
-/** Prints a command's report. Use `printData` for stored items, in which commands must not be rewritten. */
-export function print(text: string): void {
-  printData(withRunnableCommands(text));
+/**
+ * Prints a command's report. Use `printData` for stored items, in which commands must not be rewritten.
+ * @param unquoted see `adaptMessage`
+ */
+export function print(text: string, unquoted?: readonly string[]): void {
+  printData(adaptMessage(text, unquoted));
 }
 
 /** The text may come from a server or a file, so control characters other than line breaks and tabs are escaped. */
@@ -86,7 +89,8 @@ const LINE_CHARACTERS_MAX = 4_096;
 /** How much of a truncated line is kept: enough to recognize it. */
 const TRUNCATED_CHARACTERS = 200;
 
-export function printError(text: string): void {
+/** @param unquoted see `adaptMessage` */
+export function printError(text: string, unquoted?: readonly string[]): void {
   const lines = text.split('\n').map((line) => {
     return line.length <= LINE_CHARACTERS_MAX
       ? line
@@ -94,14 +98,19 @@ export function printError(text: string): void {
   });
   // There is nowhere to report a failure, and `2>&1 | head` must not crash a command halfway through its writes.
   if (process.stderr.listenerCount('error') === 0) process.stderr.on('error', () => {});
-  process.stderr.write(`${printableLines(withRunnableCommands(lines.join('\n')))}\n`);
+  process.stderr.write(`${printableLines(adaptMessage(lines.join('\n'), unquoted))}\n`);
+}
+
+/** Prints advice that is neither an error nor a warning. A script cannot use it, and cron would mail it. */
+export function printHint(text: string): void {
+  if (process.stderr.isTTY && !processInvocation().isJson) printError(text);
 }
 
 /** Explains why a key or prefix that looks like a pattern matched nothing. Call this only if nothing matched. */
 export function printWildcardHint(keyOrPrefix = ''): void {
   if (!keyOrPrefix.includes('*')) return;
-  printError('Note: * is not a wildcard. A prefix matches every key that starts with it, so leave out the *.');
-  printError('To find keys by a pattern, use `raftkv cli keys --match <pattern>`.');
+  printHint('Note: * is not a wildcard. A prefix matches every key that starts with it, so leave out the *.');
+  printHint('To find keys by a pattern, use `raftkv cli keys --match <pattern>`.');
 }
 
 /** Formats `--json` output, indented for readability. */

@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.ts';
 import { canRedraw, type OutputStream, widthOf } from './capabilities.ts';
-import { withRunnableCommands } from './suggested-commands.ts';
+import { adaptMessage } from './suggested-commands.ts';
 
 /**
  * Progress output. On a terminal, a single line is updated in place. Otherwise, each phase prints a new line, which is
@@ -49,7 +49,7 @@ export function createProgressLine(stream: Pick<NodeJS.WriteStream, 'write'> & O
       const isTransient = isInPlace && !text.includes('`raftkv ');
       const repeatMs = isTransient ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
       if (name === shownName && nowMs - shownAtMs < repeatMs) return;
-      const line = printable(withRunnableCommands(text));
+      const line = printable(adaptMessage(text));
       stream.write(`${isInPlace ? CLEAR_LINE : ''}${isTransient ? fitInRow(line, widthOf(stream)) : `${line}\n`}`);
       shownName = name;
       shownAtMs = nowMs;

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { shellQuote } from '../../base/shell.ts';
-import { processInvocation } from './invocation.ts';
+import { type Invocation, processInvocation } from './invocation.ts';
 
 /** Messages suggest commands as `raftkv status`. This adapts them to the user's installation and configuration file. */
 
@@ -15,12 +15,43 @@ const COMMAND = new RegExp(
   'g',
 );
 
+/** As in JSON, where a shortened value lacks its closing quote, or as in a shell, where it cannot be an apostrophe. */
+const QUOTED = /"(?:[^"\\\n]|\\.)*"?|(?<![\w\\])'[^'\n]*'/g;
+
 /** Leaves the text unchanged unless a person is likely to read it, because scripts may match it. */
 export function withRunnableCommands(text: string, invocation = processInvocation()): string {
+  return isForPerson(invocation) ? adaptCommands(text, text, invocation) : text;
+}
+
+/**
+ * Like `withRunnableCommands`, for a message that may show users' text, which must stay as it is even if it looks like
+ * a command. That is everything in quotes, the arguments of this process, and `unquoted`.
+ */
+export function adaptMessage(text: string, unquoted: readonly string[] = [], invocation = processInvocation()): string {
+  if (!isForPerson(invocation)) return text;
+  const hide = (found: string) => '_'.repeat(found.length);
+  const args = process.argv.map((arg) => arg.replace(/^--[a-z-]+=/, ''));
+  const literals = [...args, ...unquoted].filter((literal) => literal.includes('raftkv '));
+  const ownText = literals.reduce((rest, literal) => rest.replaceAll(literal, hide), text).replace(QUOTED, hide);
+  return adaptCommands(text, ownText, invocation);
+}
+
+function isForPerson({ isJson }: Invocation): boolean {
   const isNpx = process.env['npm_lifecycle_script']?.replaceAll('"', '') === 'raftkv';
-  if (invocation.isJson || !(process.stderr.isTTY || isNpx)) return text;
-  const option = invocation.config === undefined ? '' : ` --config ${shellQuote(invocation.config)}`;
-  return text.replace(COMMAND, (_, complete?: string, name = '') => `${findProgram()} ${complete ?? name + option}`);
+  return !isJson && (process.stderr.isTTY || isNpx);
+}
+
+/** @param ownText a copy of `text` in which the parts that must not change are overwritten */
+function adaptCommands(text: string, ownText: string, { config }: Invocation): string {
+  const option = config === undefined ? '' : ` --config ${shellQuote(config)}`;
+  let adapted = '';
+  let end = 0;
+  for (const { 0: command, 1: complete, index } of ownText.matchAll(COMMAND)) {
+    const args = text.slice(index + 'raftkv'.length, index + command.length);
+    adapted += text.slice(end, index) + findProgram() + args + (complete === undefined ? option : '');
+    end = index + command.length;
+  }
+  return adapted + text.slice(end);
 }
 
 function findProgram(): string {

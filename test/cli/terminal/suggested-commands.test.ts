@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { createProgram } from '../../../src/cli/program.ts';
 import type { Command } from '../../../src/cli/terminal/command.ts';
-import { withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
+import { adaptMessage, withRunnableCommands } from '../../../src/cli/terminal/suggested-commands.ts';
 
 beforeEach(() => {
   vi.stubEnv('npm_lifecycle_script', 'raftkv');
@@ -49,6 +49,19 @@ it("suggests Yarn under Plug'n'Play, where the command is on the PATH only for t
   Object.defineProperty(process.versions, 'pnp', { value: '3', configurable: true });
   onTestFinished(() => void Reflect.deleteProperty(process.versions, 'pnp'));
   expect(withRunnableCommands('Run `raftkv status`.', {})).toBe('Run `yarn raftkv status`.');
+});
+
+it.each([
+  '"note: run raftkv status first"',
+  String.raw`"a \" raftkv top"`,
+  String.raw`'it'\''s raftkv top'`,
+  'unquoted raftkv top',
+])("adapts a message's own commands, but not the user's text %s", (text) => {
+  const invocation = { config: 'five.json' };
+  const own = "The node's log has more; run `raftkv status`, and read the nodes' roles.";
+  expect(adaptMessage(`${text}: ${own}`, ['unquoted raftkv top'], invocation)).toBe(
+    `${text}: ${withRunnableCommands(own, invocation)}`,
+  );
 });
 
 it('leaves JSON unchanged', () => {

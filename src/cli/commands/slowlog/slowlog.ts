@@ -28,6 +28,9 @@ export async function slowlogCommand({ node, clients, limit, json, ...options }:
       await queryNodes<SlowLogBody>(scope, { path: '/slowlog', field: 'requests', since }),
       limit,
     );
-    print(json ? jsonText(report) : describeSlowLog(report));
+    print(
+      json ? jsonText(report) : describeSlowLog(report),
+      report.requests.map(({ key }) => key),
+    );
   }
 }

@@ -5,7 +5,7 @@ import { findLeader, totalWrites } from '../../../page/model/history.ts';
 import { roleText } from '../../../page/model/node-cells.ts';
 import type { ClusterView, NodeView } from '../../../server/feed/types.ts';
 import { wrapLines } from '../../terminal/output.ts';
-import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
+import { adaptMessage } from '../../terminal/suggested-commands.ts';
 import { type Row, renderNodeDetails } from './details.ts';
 import { computeMetrics, type Samples } from './metrics.ts';
 
@@ -81,7 +81,7 @@ export function renderScreen(state: ScreenState, size: Size): Line[] {
   const nodes = scrollTable(table, view.nodes.findIndex(({ id }) => id === selectedId) + 1, rowsAvailable);
   return [...top, ...nodes, ...details]
     .slice(0, size.rows)
-    .map(({ text, tone }) => ({ text: truncate(printable(withRunnableCommands(text)), size.columns), tone }));
+    .map(({ text, tone }) => ({ text: truncate(printable(adaptMessage(text)), size.columns), tone }));
 }
 
 function renderHeader({ view, feedError }: ScreenState, columnsMax: number): Line[] {

@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { deletePrefix, type PrefixDeletion } from '../../../../src/cli/commands/cli/delete-prefix.ts';
 import { base64Key } from '../../../../src/memcached/encoding.ts';
+import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
 import { commandFor, serveCluster } from '../../served-cluster.ts';
 
 const setRequest = (key: string) => `ms ${base64Key(key)} 1 b q\r\nx`;
@@ -60,6 +61,7 @@ describe('raftkv cli delete --prefix', () => {
     ['', 'would match every key'],
     ['*', 'not a wildcard'],
   ])('deletes nothing for the prefix "%s"', async (prefix, message) => {
+    showErrorsInTerminal();
     const { run, remaining } = await serveKeys(['a:1']);
     expect((await run('cli', 'delete', '--prefix', prefix, '--yes')).stderr).toContain(message);
     expect(await remaining()).toEqual(['a:1']);

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { newClient } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
 import { platformHas } from '../../../support/platform.ts';
+import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
 import { commandFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 const GOLDEN_FILE = join(import.meta.dirname, '../../../fixtures/export-0.3.0.jsonl');
@@ -70,6 +71,7 @@ describe('raftkv export', () => {
   });
 
   it('explains, like copy, that * is not a wildcard, unless the prefix matches', async () => {
+    showErrorsInTerminal();
     const [source, target] = [await serveCluster(), await serveCluster()];
     await source.send('set a*b 0 0 1\r\nx');
     const copy = (prefix: string) => target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix);

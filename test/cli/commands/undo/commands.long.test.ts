@@ -7,6 +7,7 @@ import { connect } from '../../../../src/client/main.ts';
 import { tryLock } from '../../../../src/coordination/main.ts';
 import { type Cluster, showLogOfFailure, until } from '../../../support/cluster.ts';
 import type { MemcachedClient } from '../../../support/memcached-client.ts';
+import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
 import { passwordOf } from '../../../support/users.ts';
 import { startClusterWithUsers } from './cluster-with-users.ts';
 
@@ -223,9 +224,20 @@ describe('a selector that may not mean what it says', () => {
       (args) => [args],
     ),
   )('%j explains that * is not a wildcard, unless a key has one', { tags: 'long' }, async (args) => {
+    showErrorsInTerminal();
     await shop.set('star:*', '1');
     expect((await cluster.command(...args, 'st*')).stderr).toContain('* is not a wildcard');
     expect((await cluster.command(...args, 'star:*')).stderr).not.toContain('wildcard');
+  });
+
+  it('is shown unchanged in a terminal if it looks like a command', async () => {
+    await shop.request(`ms ${Buffer.from('note: run raftkv status first').toString('base64')} 1 b\r\nx\r\n`);
+    showErrorsInTerminal();
+    vi.stubEnv('PATH', '');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect((await cluster.command('undo', '--prefix', 'note:')).stdout).toContain(
+      '\n  "note: run raftkv status first"',
+    );
   });
 
   it('gets only a warning if it is empty and nothing is written', async () => {
