@@ -14,8 +14,10 @@ import {
   type SelectionOptions,
   selectionOf,
 } from '../history/selection.ts';
+import { atReadersPace } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
+import { neverBlockOn } from '../terminal/standard-streams.ts';
 
 /** `raftkv changes`: prints the selected changes while the log is replayed. Notes go to standard error. */
 
@@ -35,6 +37,7 @@ export async function changesCommand(
 ): Promise<void> {
   checkSelectors({ ...options, key }, 'warn');
   const source = historyOptionsOf(options, command);
+  neverBlockOn('stdout');
   exitWhenOutputCloses();
   await withHistory(source, async (history, progress, { skew }) => {
     const selection = selectionOf(options, skew, key);
@@ -54,7 +57,7 @@ export async function changesCommand(
       }
     };
     const onProgress: typeof progress.onProgress = (index, range) => rows === 0 && progress.onProgress(index, range);
-    const flushAtMs = await listChanges(history, selection, printChange, onProgress);
+    const flushAtMs = await listChanges(waitingForReader(history), selection, printChange, onProgress);
     progress.end();
     if (rows === 0) {
       printError(describeNoMatch(selection));
@@ -62,6 +65,16 @@ export async function changesCommand(
     }
     if (selection.untilMs === undefined) warnOfPendingFlush(flushAtMs, 'It is listed once it has fired.');
   });
+}
+
+/** Changes are reported while their log entry is applied, so the replay can wait only between entries. */
+function waitingForReader(history: History): History {
+  const { clusterName, clusterId, ranges } = history;
+  const baseAt: History['baseAt'] = async (moment) => {
+    const base = await history.baseAt(moment);
+    return { snapshotFile: base.snapshotFile, entries: () => atReadersPace(base.entries()) };
+  };
+  return { clusterName, clusterId, ranges, baseAt };
 }
 
 /** Rejects a time span that is entirely outside the history, and warns about the missing parts of any other. */

@@ -17,7 +17,9 @@ import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
+import type { Disk } from '../../storage/disk/disk.ts';
 import { DAMAGED_DIRECTORY } from '../../storage/meta.ts';
+import { waitForReader } from '../terminal/backpressure.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -54,6 +56,15 @@ interface CommandSummary {
 
 const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) => [code, name]));
 
+/** `onEntry` cannot wait, but the log is read in batches, and each batch opens its file. */
+const diskWaitingForReader: Disk = {
+  ...readOnlyDisk,
+  async open(...args) {
+    await waitForReader();
+    return readOnlyDisk.open(...args);
+  },
+};
+
 /**
  * Prints the log entries.
  * @throws RaftkvError WAL_DAMAGED, after printing the entries that precede the corruption; any error of `examineNode`
@@ -70,7 +81,7 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
     buffered = '';
   };
   const { findings } = await withNodeStopped(directory, () =>
-    examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
+    examineNode({ disk: diskWaitingForReader, directory, skipsSnapshotChunks: true, onEntry }),
   );
   printData(buffered);
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;

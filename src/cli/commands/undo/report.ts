@@ -4,6 +4,7 @@ import { formatTime } from '../../../replay/times.ts';
 import type { Cause, Plan } from '../../../undo/plan.ts';
 import type { Group } from '../../../undo/writes.ts';
 import { formatKey, formatList, formatUser, KEYS_SHOWN } from '../../history/format.ts';
+import { waitForReader } from '../../terminal/backpressure.ts';
 import { bytesField, print } from '../../terminal/output.ts';
 import { prefixRows, writesOutsidePrefix } from './overview.ts';
 
@@ -118,7 +119,7 @@ function formatResult({ key, cause, reason }: KeyResult): string {
 /** The keys are printed in pieces of this size, because millions of them would not fit in one string. */
 const PRINT_CHARACTERS = 64 * 1024;
 
-export function printJsonReport(report: UndoReport): void {
+export async function printJsonReport(report: UndoReport): Promise<void> {
   const { changes, span, unchanged, expired, forced, locks, flushAtMs } = report.plan;
   const summary = {
     applied: report.outcomes !== null,
@@ -152,6 +153,7 @@ export function printJsonReport(report: UndoReport): void {
     if (text.length < PRINT_CHARACTERS) continue;
     print(text);
     text = '';
+    await waitForReader();
   }
   print(`${text}\n  ]\n}\n`);
 }

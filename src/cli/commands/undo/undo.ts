@@ -104,7 +104,7 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
     else print(`${note}\n`);
   }
   const result = shouldApply ? await apply(undo) : null;
-  (options.json ? printJsonReport : printTextReport)({
+  await (options.json ? printJsonReport : printTextReport)({
     plan,
     selection,
     outcomes: result?.outcomes ?? null,
