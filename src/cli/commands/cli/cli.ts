@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
@@ -16,6 +15,7 @@ import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
 import type { PrefixDeletion } from './delete-prefix.ts';
+import { readValueFile, readValueFromStdin } from './input-limits.ts';
 import type { Ask, ShellContext } from './shell.ts';
 import {
   checkRequest,
@@ -180,9 +180,7 @@ async function buildRequest(words: readonly string[], options: CliOptions): Prom
   const { file } = options;
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
   if (file === undefined && !isFromStdin) return requestOf(words, options);
-  // A synchronous read of standard input would keep PID 1 from handling signals.
-  const fileValue =
-    file === undefined || file === '-' ? Buffer.concat(await process.stdin.toArray()) : readFileSync(file);
+  const fileValue = file === undefined || file === '-' ? await readValueFromStdin() : readValueFile(file);
   return { ...requestOf(isFromStdin ? words.slice(0, -1) : words, options), fileValue };
 }
 
@@ -208,7 +206,7 @@ async function runAndPrint(
   else
     for (const part of parts) {
       if (part.isData) printData(`${part.text}\n`);
-      else printError(part.text);
+      else printError(part.text, request.words);
     }
   if (invocation.hasDetailedExitCodes && detailedExitCode !== undefined) return detailedExitCode;
   return isSuccess ? EXIT_OK : EXIT_FAILURE;

@@ -2,6 +2,7 @@ import { previewValue } from '../../../base/errors.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Item, RaftkvClient, Subscription } from '../../../client/api.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
+import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
 import { CommandError } from '../../terminal/exit-codes.ts';
 import { STOP_GRACE_SECONDS } from '../../terminal/options.ts';
@@ -42,6 +43,7 @@ export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<numb
           printWarning(`${error.message}, and is tried again at the next change`);
         });
         hasRun = true;
+        await waitForReader(signal);
       }
       return EXIT_OK;
     } finally {

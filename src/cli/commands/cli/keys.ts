@@ -22,35 +22,44 @@ export async function listKeys(
   pattern?: KeyPattern,
 ): Promise<string[]> {
   const start = Buffer.from(prefix).toString('latin1');
+  const matches = (key: string) => key.startsWith(start) && (pattern?.matches(Buffer.from(key, 'latin1')) ?? true);
   const keys = await withAnyNode(
     nodes,
-    async (server) => (await listPages(server, start, countMax)) ?? dumpKeys(server, start),
+    async (server) => (await listPages(server, start, countMax, matches)) ?? dumpKeys(server, matches),
   );
-  return keys
-    .filter((key) => pattern?.matches(Buffer.from(key, 'latin1')) ?? true)
-    .sort()
-    .map(formatKey);
+  return keys.sort().map(formatKey);
 }
 
+type KeyFilter = (key: string) => boolean;
+
 /** Pages through `list`. Returns null if the node runs an older version that lacks the command. */
-async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
+async function listPages(
+  server: TextConnection,
+  prefix: string,
+  countMax: number,
+  matches: KeyFilter,
+): Promise<string[] | null> {
   const keys: string[] = [];
+  let lastKey = '';
   for (let last = MORE_PAGES; last === MORE_PAGES && keys.length <= countMax; ) {
-    last = await listPage(server, prefix, keys.at(-1) ?? '', '', ({ key }) => keys.push(key));
+    last = await listPage(server, prefix, lastKey, '', ({ key }) => {
+      lastKey = key;
+      if (matches(key)) keys.push(key);
+    });
     if (last.startsWith('ERROR')) return null;
     if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
   }
   return keys;
 }
 
-async function dumpKeys(server: TextConnection, prefix: string): Promise<string[]> {
+async function dumpKeys(server: TextConnection, matches: KeyFilter): Promise<string[]> {
   const keys: string[] = [];
   await server.send('lru_crawler metadump all\r\n', (line) => {
     const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
     if (line === 'OK' || line === 'END') return line === 'END';
     if (listed === undefined) throw replyError(line, DENIED_REMEDY);
     const key = decodeKey(listed);
-    if (key.startsWith(prefix)) keys.push(key);
+    if (matches(key)) keys.push(key);
     return false;
   });
   return keys;

@@ -1,11 +1,13 @@
 import { RaftkvError } from '../../../base/errors.ts';
+import { waitForReader } from '../../terminal/backpressure.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
+import { type QuoteState, quoteStateAfterLine, readWords } from './quoting.ts';
 import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { SkippedLine } from './transaction.ts';
-import { flagsOf, parseRequest, readWords, type StoreRequest, warnOfUnusedFlags } from './words.ts';
+import { flagsOf, parseRequest, type StoreRequest, warnOfUnusedFlags } from './words.ts';
 
 /** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
 
@@ -39,6 +41,7 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
       throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
     }
     exitCode = Math.max(exitCode, await runText(command, context, signal));
+    await waitForReader();
   }
   return exitCode;
 }
@@ -48,6 +51,7 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
   const history = openHistory(historyFile(process.env));
   /** The lines entered so far of a command with an unclosed quote. */
   let pendingInput = '';
+  let quoteState: QuoteState = 'space';
   const shell = openLineEditor({
     ...terminal,
     history: history.lines,
@@ -66,6 +70,7 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
     }
     terminal.output.write(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
     pendingInput = '';
+    quoteState = 'space';
     // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
     prompt();
@@ -77,11 +82,12 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
   for await (const line of shell) {
     history.add(line);
     const text = pendingInput === '' ? line : `${pendingInput}\n${line}`;
-    if (/^\s*(exit|quit)\s*$/.test(text)) {
+    if (pendingInput === '' && /^\s*(exit|quit)\s*$/.test(line)) {
       shell.close();
       return EXIT_OK;
     }
-    pendingInput = readWords(text) === null ? text : '';
+    quoteState = quoteStateAfterLine(quoteState, line);
+    pendingInput = quoteState === 'space' ? '' : text;
     if (pendingInput === '') {
       running = new AbortController();
       const signal = AbortSignal.any([running.signal, closed.signal]);

@@ -1,20 +1,24 @@
 import { isUtf8 } from 'node:buffer';
-import { didYouMean, previewValue } from '../../../base/errors.ts';
+import { didYouMean, previewValue, RaftkvError } from '../../../base/errors.ts';
+import { bytesText } from '../../../base/format.ts';
 import { KeyPattern } from '../../../base/key-pattern.ts';
 import type { Item, RaftkvClient, SetOptions, WriteOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { AssembledClient, Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
+import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
 import {
   EXIT_FAILURE,
   formatTable,
   outputClosed,
   pluralize,
-  printError,
+  printHint,
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
+import { neverBlockOn } from '../../terminal/standard-streams.ts';
+import { showChanges } from './follow-output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { describeReplacedFlags } from './replaced-flags.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
@@ -202,6 +206,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
         for (const result of await Promise.all(found.map(withWaiters))) show(result);
         count += found.length;
         after = [...page.keys()].at(-1);
+        await waitForReader(signal);
       }
       if (count === 0) explainEmptyListing(prefix, pattern);
       const isCutShort = signal.aborted || outputClosed.aborted;
@@ -229,7 +234,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       try {
         const copy = await client.follow(argumentText(prefix), { exact, signal });
         if (copy.items.size === 0) printWildcardHint(argumentText(prefix));
-        for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
+        await showChanges(copy, (key, item) => show(formatItem(key, item)), signal);
       } catch (error) {
         if (!signal.aborted) throw error;
       }
@@ -273,7 +278,10 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'watch',
     note: 'To watch one key or prefix, or to run a command when it changes, use `follow`.',
     async run({ client, show, signal }) {
+      // While this process is blocked, the node would skip writes.
+      neverBlockOn('stdout');
       await client.watch((change) => {
+        if (process.stdout.writableLength > WATCH_UNREAD_BYTES_MAX) throw fellBehindError();
         const { timeMs, command, key, status, valueBytes } = change;
         show({
           text: `${new Date(timeMs).toISOString()}  ${command} ${formatChangeKey(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
@@ -284,6 +292,17 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     },
   },
 };
+
+/** `watch` cannot make the writers wait. This much unread output, about 100,000 lines, lets a reader survive a burst. */
+const WATCH_UNREAD_BYTES_MAX = 8 * 1024 * 1024;
+
+function fellBehindError(): RaftkvError {
+  return new RaftkvError(
+    'WATCH_ENDED',
+    `the reader of the output fell behind by more than ${bytesText(WATCH_UNREAD_BYTES_MAX)}, so later writes are missing`,
+    'Redirect the output to a file, or use `follow`, which waits for its reader.',
+  );
+}
 
 export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help'];
 
@@ -349,7 +368,7 @@ function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): strin
 
 function explainEmptyListing(prefix: string | Buffer | undefined, pattern?: KeyPattern): void {
   printWildcardHint(argumentText(prefix));
-  if (pattern !== undefined) printError(`Note: ${MATCH_NOTE}`);
+  if (pattern !== undefined) printHint(`Note: ${MATCH_NOTE}`);
 }
 
 function parsePrefixToDelete(text: string, isBase64: boolean): string {

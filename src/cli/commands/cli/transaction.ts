@@ -1,7 +1,9 @@
 import { createDeferred } from '../../../base/abort.ts';
 import { closestMatch } from '../../../base/errors.ts';
 import type { Client, Transaction } from '../../../client/api.ts';
+import { ITEM_TEXT_BYTES_MAX } from '../../../config/bounded-input.ts';
 import { UsageError } from '../../terminal/output.ts';
+import { transactionTooLargeError } from './input-limits.ts';
 
 /** The single-item operations that work both inside and outside a transaction. */
 export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
@@ -109,16 +111,35 @@ export class ShellTransaction {
   }
 }
 
+/** Far more than a node accepts, so that only a script whose `commit` may never come is stopped here. */
+const WRITES_BYTES_MAX = ITEM_TEXT_BYTES_MAX;
+/** Roughly the memory that a pending write takes besides its value. */
+const WRITE_OVERHEAD_BYTES = 1_024;
+
+/** Returns `transaction.set` with a limit on the memory of the pending writes. A key's last write replaces the others. */
+function boundedSet(transaction: Transaction): Transaction['set'] {
+  const bytesOfKey = new Map<string, number>();
+  let totalBytes = 0;
+  return (key, value, options) => {
+    const bytes = Buffer.byteLength(value) + WRITE_OVERHEAD_BYTES;
+    totalBytes += bytes - (bytesOfKey.get(key) ?? 0);
+    if (totalBytes > WRITES_BYTES_MAX) throw transactionTooLargeError(WRITES_BYTES_MAX);
+    bytesOfKey.set(key, bytes);
+    transaction.set(key, value, options);
+  };
+}
+
 function itemOperations(transaction: Transaction): ItemOperations {
   const { getItem } = transaction;
+  const set = boundedSet(transaction);
   return {
     getItem,
     async set(key, value, options) {
-      transaction.set(key, value, options);
+      set(key, value, options);
     },
     async add(key, value, options) {
       if ((await getItem(key)) !== null) return false;
-      transaction.set(key, value, options);
+      set(key, value, options);
       return true;
     },
     async delete(key) {
@@ -133,7 +154,7 @@ function itemOperations(transaction: Transaction): ItemOperations {
       const sum = BigInt(text.trim()) + BigInt(by);
       const value = sum < 0n ? 0n : BigInt.asUintN(64, sum);
       const { flags, ttlSeconds } = item ?? { flags: 0, ttlSeconds: options?.ttlSeconds ?? null };
-      transaction.set(key, `${value}`, { flags, ...(ttlSeconds !== null && { ttlSeconds: Math.max(1, ttlSeconds) }) });
+      set(key, `${value}`, { flags, ...(ttlSeconds !== null && { ttlSeconds: Math.max(1, ttlSeconds) }) });
       return value;
     },
   };

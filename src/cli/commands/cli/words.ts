@@ -1,10 +1,11 @@
-import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
 import { describeRepeat, parsePath, printWarning } from '../../terminal/command.ts';
 import { parseId, parseItemFlags } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
+import { readValueFile, tooManyWordsError } from './input-limits.ts';
+import { readWords } from './quoting.ts';
 
 /** Splits a line of `raftkv cli` input into words and options. */
 
@@ -43,64 +44,6 @@ export function warnOfUnusedFlags(flags: readonly string[], when: string): void 
   for (const flag of flags) printWarning(`${flag} has no effect ${when}`);
 }
 
-/**
- * Matches one segment of a quoted word. The quoting rules are:
- *
- * - An unquoted word is literal, including any quotes and backslashes in it, as in `{"a":[1,2]}`, `it's` and `C:\new`.
- * - A word that starts with a quote follows shell rules and may contain spaces and line breaks. Inside double quotes,
- *   `\n`, `\t` and `\"` mean the same as in JSON.
- */
-const QUOTED_SEGMENT_PATTERN = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|([^ \t\n'"\\]+)/sy;
-/** Matches an option name followed by a quoted value, as in --file="my cat.jpg". */
-const OPTION_BEFORE_QUOTE_PATTERN = /--[a-z]+=(?=['"])/y;
-const UNQUOTED_WORD_PATTERN = /[^ \t\n]+/y;
-const WHITESPACE_PATTERN = /[ \t\n]*/y;
-
-/** Escape sequences inside double quotes. A backslash before any other character is literal. */
-const ESCAPES: Readonly<Record<string, string>> = {
-  n: '\n',
-  t: '\t',
-  r: '\r',
-  f: '\f',
-  b: '\b',
-  '"': '"',
-  "'": "'",
-  '\\': '\\',
-};
-
-/** Splits text into words. Returns null if a quote is unclosed, meaning that the command continues on the next line. */
-export function readWords(text: string): string[] | null {
-  const words: string[] = [];
-  let position = 0;
-  const consume = (pattern: RegExp): RegExpExecArray | null => {
-    pattern.lastIndex = position;
-    const found = pattern.exec(text);
-    if (found !== null) position = pattern.lastIndex;
-    return found;
-  };
-  for (consume(WHITESPACE_PATTERN); position < text.length; consume(WHITESPACE_PATTERN)) {
-    let word = consume(OPTION_BEFORE_QUOTE_PATTERN)?.[0] ?? '';
-    if (!/['"]/.test(text.charAt(position))) {
-      words.push(consume(UNQUOTED_WORD_PATTERN)?.[0] ?? '');
-      continue;
-    }
-    while (position < text.length && !/[ \t\n]/.test(text.charAt(position))) {
-      const part = consume(QUOTED_SEGMENT_PATTERN);
-      if (part === null) return null;
-      const [, single, double, escaped, plain] = part;
-      word += single ?? escaped ?? plain ?? decodeEscapes(double ?? '');
-    }
-    words.push(word);
-  }
-  return words;
-}
-
-function decodeEscapes(text: string): string {
-  return text.replace(/\\(?:u([0-9a-fA-F]{4})|(.))/gs, (whole, code: string | undefined, character: string) => {
-    return code === undefined ? (ESCAPES[character] ?? whole) : String.fromCharCode(Number.parseInt(code, 16));
-  });
-}
-
 /** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
 export function quoteWordIfNeeded(word: string): string {
   return /^[^\s'"-][^\s]*$/.test(word) && printable(word) === word ? word : printable(JSON.stringify(word));
@@ -111,28 +54,52 @@ export function unquoteWord(word: string): string {
   return word.startsWith('"') ? JSON.parse(word) : word;
 }
 
-/** Parses a command line into its words and options. @throws UsageError */
+const OPTIONS = {
+  ttl: { type: 'string', multiple: true },
+  file: { type: 'string', multiple: true },
+  flags: { type: 'string', multiple: true },
+  match: { type: 'string', multiple: true },
+  'keep-ttl': { type: 'boolean' },
+  'key-base64': { type: 'boolean' },
+  prefix: { type: 'boolean' },
+  exact: { type: 'boolean' },
+  yes: { type: 'boolean' },
+} as const;
+const OPTIONS_WITH_VALUE = Object.entries(OPTIONS).flatMap(([name, { type }]) =>
+  type === 'string' ? `--${name}` : [],
+);
+
+/** `parseArgs` takes quadratic time in the number of words, so it gets only the options. */
+function separateOptions(words: readonly string[]): { optionWords: string[]; positionals: string[] } {
+  const optionWords: string[] = [];
+  const positionals: string[] = [];
+  for (const [i, word] of words.entries()) {
+    if (OPTIONS_WITH_VALUE.includes(words[i - 1] ?? '')) optionWords.push(word);
+    else if (word === '--') return { optionWords, positionals: positionals.concat(words.slice(i + 1)) };
+    else if (word === '-' || !word.startsWith('-')) positionals.push(word);
+    else if (word.startsWith('--')) optionWords.push(word);
+    // There are no short options, so this fails. `parseArgs` would first turn each character into an option.
+    else return { optionWords: [...optionWords, word.slice(0, '-x'.length)], positionals };
+  }
+  return { optionWords, positionals };
+}
+
+/** A short word takes many times its length in memory. Only `get` accepts more than a few. */
+const WORDS_MAX = 1_000_000;
+
+/** Parses a command line into its words and options. @throws UsageError; RaftkvError REQUEST_REFUSED */
 export function parseRequest(text: string): StoreRequest {
-  const words = readWords(text);
+  const words = readWords(text, WORDS_MAX);
   if (words === null) throw new UsageError('a quote is not closed');
+  if (words.length > WORDS_MAX) throw tooManyWordsError(WORDS_MAX);
   try {
-    const options = {
-      ttl: { type: 'string', multiple: true },
-      file: { type: 'string', multiple: true },
-      flags: { type: 'string', multiple: true },
-      match: { type: 'string', multiple: true },
-      'keep-ttl': { type: 'boolean' },
-      'key-base64': { type: 'boolean' },
-      prefix: { type: 'boolean' },
-      exact: { type: 'boolean' },
-      yes: { type: 'boolean' },
-    } as const;
-    const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
+    const { optionWords, positionals } = separateOptions(words);
+    const { values } = parseArgs({ args: optionWords, options: OPTIONS, allowPositionals: true });
     const ttlSeconds = parseLast('--ttl', values.ttl, parseId);
     const itemFlags = parseLast('--flags', values.flags, parseItemFlags);
     const match = parseLast('--match', values.match, String);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
-    const fileValue = parseLast('--file', values.file, (text) => readFileSync(parsePath(text, '--file')));
+    const fileValue = parseLast('--file', values.file, (text) => readValueFile(parsePath(text, '--file')));
     const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes } = values;
     return { words: positionals, ttlSeconds, keepTtl, itemFlags, match, keyBase64, prefix, exact, yes, fileValue };
   } catch (error) {

@@ -1,8 +1,9 @@
 import { Readable } from 'node:stream';
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { closedPort } from '../../../support/closed-port.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
-import { commandFor, serveCluster, serveScriptedNode } from '../../served-cluster.ts';
+import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
+import { commandFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 function pipe(text: string | Buffer): void {
   vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from([Buffer.from(text)]) as typeof process.stdin);
@@ -28,10 +29,34 @@ describe('raftkv cli in a script', () => {
     expect((await run('cli')).stdout).toMatch(/stored\na:cart:1\né:cart:2\n$/);
     expect(await run('cli', 'list', 'a:', '--match', '*cart*')).toMatchObject({ stderr: '1 item\n' });
     expect((await run('cli', 'keys', 'a:', '--match', 'é*')).stdout).toBe('');
-    expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
     expect((await run('cli', 'keys', '--pattern', 'a:*')).stderr).toContain('use --match');
-    expect((await run('cli', 'keys', '--match', '?:cart:*')).stderr).toContain('No other character is special');
     expect((await run('cli', 'delete', 'a', '--prefix', '--yes', '--match', '*cart*')).code).toBe(2);
+  });
+
+  it('gets hints only in a terminal', async () => {
+    const { run } = await serveCluster();
+    expect((await run('cli', 'keys', 'a:*')).stderr).toBe('none\n');
+    expect((await run('cli', 'list', '--match', '?:*', '--json')).stderr).toBe('');
+    showErrorsInTerminal();
+    expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
+    expect((await run('cli', 'keys', '--match', '?:cart:*')).stderr).toContain('No other character is special');
+  });
+
+  it('pages past the keys that do not match', async () => {
+    const { run, send } = await serveCluster();
+    await send(...Array.from({ length: 1_100 }, (_, i) => `ms a${i} 1 q\r\nx`), 'ms b 1 q\r\nx');
+    expect((await run('cli', 'keys', '--match', '*b')).stdout).toBe('b\n');
+  });
+
+  it('shows keys that look like commands unchanged in a terminal', async () => {
+    const { run } = await serveCluster();
+    showErrorsInTerminal();
+    vi.stubEnv('PATH', '');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect((await run('cli', 'get', 'a', 'run raftkv top')).stderr).toContain('\nrun raftkv top: not found');
+    await run('import', tempFile('{"key":"run raftkv status first","value":""}'));
+    const { stderr } = await run('cli', 'delete', '--prefix', 'run raftkv status');
+    expect(stderr).toContain('with the prefix "run raftkv status"');
   });
 
   it('sets flags, and resets them without a read or a warning', async () => {

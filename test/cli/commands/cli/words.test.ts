@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { parseRequest, quoteWordIfNeeded, readWords } from '../../../../src/cli/commands/cli/words.ts';
+import { readWords } from '../../../../src/cli/commands/cli/quoting.ts';
+import { parseRequest, quoteWordIfNeeded } from '../../../../src/cli/commands/cli/words.ts';
 import { UsageError } from '../../../../src/cli/terminal/output.ts';
 
 describe('a raftkv cli input line', () => {
