@@ -68,7 +68,7 @@ const MAY_WRITE_FILES = {
   'cli/commands/cli/history.ts': 'shell history is best effort',
   'cli/terminal/signals.ts': 'opens devices',
   'cli/terminal/standard-streams.ts': 'opens pipes',
-  'config/text-files.ts': 'opens files to read them',
+  'config/bounded-input.ts': 'opens files to read them',
 };
 
 /** The entry points of a node process. */
