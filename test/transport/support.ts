@@ -161,8 +161,6 @@ export async function startNode(options: NodeOptions): Promise<TestNode> {
 export interface RawPeer {
   readonly socket: Socket;
   readonly received: { readonly type: FrameType; readonly payload: Buffer }[];
-  /** The sizes of the received chunks. */
-  readonly chunks: number[];
   closed: boolean;
   write(...frames: Buffer[]): void;
   until(condition: () => boolean): Promise<void>;
@@ -176,7 +174,6 @@ function rawPeer(socket: Socket): RawPeer {
   const peer: RawPeer = {
     socket,
     received,
-    chunks: [],
     closed: false,
     write: (...frames) => {
       socket.write(Buffer.concat(frames));
@@ -188,7 +185,6 @@ function rawPeer(socket: Socket): RawPeer {
     return peer.until(() => peer.closed);
   });
   socket.on('data', (chunk: Buffer) => {
-    peer.chunks.push(chunk.length);
     decoder.push(chunk);
     signal.changed();
   });

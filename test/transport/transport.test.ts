@@ -95,10 +95,11 @@ describe('a peer connection', () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = await dialAs(2, 1, one.transport.port);
     await one.until(() => one.events.length === 1);
-    peer.chunks.length = 0;
+    await peer.until(() => peer.received.length === 2);
+    const write = vi.spyOn(Socket.prototype, 'write');
     for (let i = 0; i < 50; i++) one.transport.send(2, [pattern(100, i), pattern(50, i)]);
     await peer.until(() => peer.received.length === 52);
-    expect(peer.chunks).toEqual([50 * (FRAME_HEADER_BYTES + 150)]);
+    expect(write.mock.calls.map(([bytes]) => bytes.length)).toEqual([50 * (FRAME_HEADER_BYTES + 150)]);
   });
 
   it('exists once between each pair of three nodes', async () => {

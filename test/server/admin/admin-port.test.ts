@@ -639,7 +639,10 @@ describe('/snapshot', () => {
       'x-raftkv-term': '7',
     });
     expect(Buffer.from(response.body).equals(content)).toBe(true);
-    expect(log).toMatchObject({ requested: 1, released: 1, read: 3_000_000, chunkBytesMax: 64 * 1024 });
+    // The client can have the last byte before the node learns that its write is complete.
+    await expect
+      .poll(() => log)
+      .toMatchObject({ requested: 1, released: 1, read: 3_000_000, chunkBytesMax: 64 * 1024 });
   });
 
   it('starts pipelined requests in order, so that abandoned ones hold no watcher or backup', async () => {
@@ -721,7 +724,8 @@ describe('/snapshot', () => {
       await open({ clock: expiringClock, getReplica: () => fakeReplica({ backup }) }),
       '/snapshot',
     );
-    expect([response.body.length, log.released]).toEqual([INFO.byteLength, 1]);
+    expect(response.body.length).toBe(INFO.byteLength);
+    await expect.poll(() => log.released).toBe(1);
   });
 
   it('keeps taking a snapshot as long as any request is waiting for one', async () => {

@@ -76,10 +76,14 @@ describe('a client port with an idle timeout', () => {
     client.send(`set a 0 0 ${value.length}\r\n${value}\r\n`);
     await client.reply('STORED\r\n');
     client.socket.pause();
-    client.send('get a\r\n'.repeat(50));
-    for (let i = 0; i < 200; i++) await turn();
-    pass(2 * IDLE_MS);
-    while (server.connections > 0) await turn();
+    // The node stops at a full socket, so the replies may exceed any buffer at no cost.
+    client.send('get a\r\n'.repeat(1000));
+    while (server.heldBytes === 0) await turn();
+    // The socket may take more bytes later, which counts as activity.
+    while (server.connections > 0) {
+      pass(2 * IDLE_MS);
+      await turn();
+    }
   });
 
   it('is off by default', async () => {

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
 import { Command } from '../../../src/requests/commands.ts';
 import { Input } from '../../../src/server/clients/input.ts';
@@ -54,6 +54,24 @@ it('reassembles a large request and accounts for its memory, however it is split
     }),
     { numRuns: 50 },
   );
+});
+
+it.each([
+  { request: 'a value of known length', isLengthKnown: true, heldBytesMax: 1e9 },
+  { request: 'a value while memory is scarce', isLengthKnown: true, heldBytesMax: 1 },
+  { request: 'a line of unknown length', isLengthKnown: false, heldBytesMax: 1e9 },
+])('copies each byte only a few times when $request arrives in small chunks', ({ isLengthKnown, heldBytesMax }) => {
+  const input = new Input(new PortMemory(heldBytesMax, {} as Clock, [], () => {}));
+  const [chunk, requestBytes] = [Buffer.alloc(500), 1_000_000];
+  const copy = vi.spyOn(Buffer.prototype, 'copy');
+  while (input.length < requestBytes) {
+    input.append(chunk);
+    if (isLengthKnown) input.needBytes = requestBytes;
+    input.shrink();
+  }
+  const copiedBytes = copy.mock.results.reduce((sum, { value }) => sum + value, 0);
+  expect(copiedBytes).toBeGreaterThanOrEqual(requestBytes);
+  expect(copiedBytes).toBeLessThan(4 * requestBytes);
 });
 
 it('reuses the buffers of large values, but never that of a consumed line', () => {

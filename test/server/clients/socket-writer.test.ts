@@ -1,6 +1,5 @@
-import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { expect, it, vi } from 'vitest';
+import type { Socket } from 'node:net';
+import { expect, it } from 'vitest';
 import type { BackgroundScheduler } from '../../../src/base/background-scheduler.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { Output } from '../../../src/requests/output.ts';
@@ -9,6 +8,7 @@ import { newCounters } from '../../../src/server/requests/counters.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../../src/server/sharing/memory.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { FAKE_BUFFER_BYTES, fakeSocketPair } from '../../support/fake-socket.ts';
 import { Random } from '../../support/random.ts';
 
 /** A client that reads only on demand. Until then, the written buffers are retained without being copied. */
@@ -120,15 +120,12 @@ it.each([
 });
 
 it('resumes a large value when the client has read, however few bytes were buffered', async () => {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const socket = connect({ host: '127.0.0.1', port: (server.address() as AddressInfo).port });
-  const [[client]] = await Promise.all([once(server, 'connection'), once(socket, 'connect')]);
+  const [socket, client] = fakeSocketPair();
   const host = newHost(() => true);
   const { output, memory } = host;
   // Nothing listens for 'drain', which is not emitted for a few bytes.
   const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
-  const value = Buffer.alloc(32 * 1024 * 1024, 'value');
+  const value = Buffer.alloc(4 * FAKE_BUFFER_BYTES, 'value');
   output.writeImmutableValue('', value);
   writer.send();
   expect(writer.isMidValue).toBe(true);
@@ -137,9 +134,5 @@ it('resumes a large value when the client has read, however few bytes were buffe
     received += chunk.length;
     if (received >= value.length) break;
   }
-  // On Windows, the last write may complete after the client has read it.
-  await vi.waitUntil(() => memory.bytes === 0, { timeout: 60_000 });
-  socket.destroy();
-  await once(server.close(), 'close');
   expect([received, writer.isMidValue, memory.bytes]).toEqual([value.length, false, 0]);
 });

@@ -2,17 +2,14 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
 import { Opcode } from '../../../src/memcached/binary-packets.ts';
-import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { packet, responsesOf } from '../../support/binary-packets.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
-import { converse, type TextClient, turn } from '../../support/text-client.ts';
+import { FAKE_BUFFER_BYTES, serveFakeSockets } from '../../support/fake-socket.ts';
+import { converse, turn } from '../../support/text-client.ts';
 
 /** A memory limit that is reached by the tenth small pending request. */
 const TEN_REQUESTS_BYTES = 8500;
-
-/** Reads of a 1 MB value. Their replies exceed what Linux lets a socket's buffers grow to by default. */
-const READS_TO_FILL_SOCKET = 64;
 
 const set = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
 
@@ -20,26 +17,33 @@ async function until(satisfied: () => boolean): Promise<void> {
   while (!satisfied()) await turn();
 }
 
-/**
- * Waits until traffic between client and server has stopped. Uses timers, because background work may pause for 1 ms.
- */
+/** Waits until the counters have stopped changing. Only fake sockets are sure to make progress in each iteration. */
 async function quiet(...counters: (() => number)[]): Promise<void> {
   const read = () => counters.map((counter) => counter()).join();
-  let still = 0;
-  for (let last = read(); still < 20; ) {
-    await new Promise((resolve) => setTimeout(resolve, 1));
-    await turn();
+  let unchanged = 0;
+  for (let last = read(); unchanged < 20; ) {
+    await nextIteration();
     const now = read();
-    still = now === last ? still + 1 : 0;
+    unchanged = now === last ? unchanged + 1 : 0;
     last = now;
   }
 }
 
-/** A clock that advances 1 ms on each reading, so that time slices are the same on every machine. */
-let looks = 0;
-const hastyClock: Clock = { ...systemClock, monotonicMs: () => ++looks };
+/** A replica whose time slices, and the pauses between them, are the same on every machine. */
+function replicaWithSlices(clockReadingsPerSlice: number): FakeReplica {
+  let readings = 0;
+  const longWorkClock: Clock = {
+    ...systemClock,
+    monotonicMs: () => ++readings,
+    after(_delayMs, callback) {
+      const immediate = setImmediate(callback);
+      return () => clearImmediate(immediate);
+    },
+  };
+  return new FakeReplica({ longWorkMs: clockReadingsPerSlice, longWorkClock });
+}
 
-const unsent = (client: TextClient) => client.socket.writableLength;
+const unslicedReplica = () => replicaWithSlices(Number.POSITIVE_INFINITY);
 
 describe('the client port', () => {
   it('rejects a connection beyond the limit, and accepts one again after another has closed', async () => {
@@ -74,20 +78,22 @@ describe('the client port', () => {
   });
 
   it('limits the pending requests and buffered input of a connection', { tags: 'long' }, async () => {
-    const replica = new FakeReplica();
+    const replica = unslicedReplica();
     replica.hold = true;
-    const { port } = await serveStore({ queuedBytesMax: TEN_REQUESTS_BYTES, heldInputBytesMax: 4096 }, replica);
-    const client = await newClient(port);
+    const { connect, counters } = serveFakeSockets(
+      { queuedBytesMax: TEN_REQUESTS_BYTES, heldInputBytesMax: 4096 },
+      replica,
+    );
+    const client = connect();
     const count = 50_000;
     client.send('incr n 1\r\n'.repeat(count));
     await quiet(
-      () => unsent(client),
+      () => counters.bytes_read,
       () => replica.pendingWrites,
     );
     expect(replica.pendingWrites).toBe(10);
-    // The rest stays in the kernel's buffers: the node read one limit's worth, plus what was in flight at that moment.
-    const bytesRead = /STAT bytes_read (\d+)/.exec(await converse(port, 'stats\r\n'))?.[1];
-    expect(Number(bytesRead)).toBeLessThan(300_000);
+    // The node reads one chunk, which is already over its limit, and leaves the rest in the socket.
+    expect(counters.bytes_read).toBeLessThanOrEqual(64 * 1024);
     replica.release();
     expect(await client.bytes(count * 'NOT_FOUND\r\n'.length)).toBe('NOT_FOUND\r\n'.repeat(count));
   });
@@ -131,38 +137,38 @@ describe('the client port', () => {
   });
 
   it('admits large writes even while readers use up every time slice', async () => {
-    const replica = new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock });
+    const replica = replicaWithSlices(1);
     replica.hold = true;
     replica.proposals = [];
-    const { port } = await serveStore({ largeWriteBytesMax: 1 }, replica);
-    const [reading, large, ...streaming] = await Promise.all(Array.from({ length: 4 }, () => newClient(port)));
-    for (const [i, client] of streaming.entries()) client.send(set(`stream${i}`, 'v'.repeat(20_000)).repeat(20));
+    const { connect } = serveFakeSockets({ largeWriteBytesMax: 1 }, replica);
+    const [reading, large] = [connect(), connect()];
+    for (const i of [0, 1]) connect().send(set(`stream${i}`, 'v'.repeat(20_000)).repeat(20));
     await until(() => replica.pendingWrites === 1);
-    large?.send(set('large', 'v'.repeat(200_000)).repeat(3));
-    reading?.send(`get${' a'.repeat(400_000)}\r\n`);
+    large.send(set('large', 'v'.repeat(200_000)).repeat(3));
+    reading.send(`get${' a'.repeat(400_000)}\r\n`);
     await until(() => replica.pendingReads === 1);
     replica.deliverReads();
     while (replica.proposals.filter((proposal) => proposal === 'set large').length < 3) {
       replica.deliverWrites();
-      for (let i = 0; i < 5; i++) await turn();
+      for (let i = 0; i < 5; i++) await nextIteration();
     }
-    expect(reading?.received).toBe('');
+    expect(reading.received).toBe('');
     expect(replica.proposals.length).toBeLessThan(20);
   });
 
   it('does not evict a client with a queued large write while the replica has capacity', async () => {
-    const replica = new FakeReplica();
+    const replica = unslicedReplica();
     replica.hold = true;
-    const { port, server } = await serveStore({ largeWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
-    const clients = await Promise.all(Array.from({ length: 30 }, () => newClient(port)));
+    const { connect, counters } = serveFakeSockets({ largeWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
+    const clients = Array.from({ length: 30 }, () => connect());
     const request = set('a', 'v'.repeat(100_000));
-    // One at a time, because the kernel may deliver a part of each, and 30 partial requests exceed the limit.
+    // One at a time, because 30 partial requests exceed the limit.
     for (const [index, client] of clients.entries()) {
       client.send(request);
-      await until(() => server.counters.bytes_read === (index + 1) * request.length);
+      await until(() => counters.bytes_read === (index + 1) * request.length);
     }
     await quiet(() => replica.pendingWrites);
-    expect(server.counters.memory_kicks).toBe(0);
+    expect(counters.memory_kicks).toBe(0);
     while (clients.some((client) => client.received === '')) {
       replica.deliverWrites();
       await turn();
@@ -170,10 +176,10 @@ describe('the client port', () => {
   });
 
   it('stops executing for a client that does not read its replies, and resumes when it does', async () => {
-    const replica = new FakeReplica();
-    const { port } = await serveStore({ unsentBytesMax: 64 * 1024 }, replica);
-    const value = 'v'.repeat(100_000);
-    const client = await newClient(port);
+    const replica = unslicedReplica();
+    const { connect } = serveFakeSockets({ unsentBytesMax: 64 * 1024 }, replica);
+    const value = 'v'.repeat(10_000);
+    const client = connect();
     client.send(set('a', value));
     await client.reply('STORED\r\n');
     let looked = 0;
@@ -185,12 +191,10 @@ describe('the client port', () => {
     client.socket.pause();
     const count = 1000;
     client.send(`${'get a\r\n'.repeat(count / 2)}get${' a'.repeat(count / 2)}\r\n`);
-    await quiet(
-      () => looked,
-      () => unsent(client),
-    );
-    // The replies so far fill the kernel's buffers (a few MB), plus one limit's worth.
-    expect(looked).toBeLessThan(count / 4);
+    await quiet(() => looked);
+    // The replies so far fill the socket's buffer, and exceed the limit by at most a few chunks.
+    expect(looked * value.length).toBeGreaterThan(FAKE_BUFFER_BYTES);
+    expect(looked * value.length).toBeLessThan(2 * FAKE_BUFFER_BYTES);
     client.socket.resume();
     const block = `VALUE a 0 ${value.length}\r\n${value}\r\n`;
     const expected = (block.length + 5) * (count / 2) + block.length * (count / 2) + 5;
@@ -199,10 +203,10 @@ describe('the client port', () => {
     expect(replies.endsWith(`${block}END\r\n`)).toBe(true);
   });
 
-  it('sends a slow reader the right bytes, though others are served from the same memory meanwhile', {
+  it('sends a slow reader on a real socket the right bytes, though others are served from the same memory', {
     tags: 'long',
   }, async () => {
-    const { port } = await serveStore({ unsentBytesMax: 4 * 1024 * 1024 });
+    const { port, server } = await serveStore({ unsentBytesMax: 4 * 1024 * 1024 });
     const slow = await newClient(port);
     const other = await newClient(port);
     const blockOf = (i: number) => `VALUE k${i} 0 50000\r\n${String.fromCharCode(65 + i).repeat(50_000)}\r\n`;
@@ -210,7 +214,8 @@ describe('the client port', () => {
     await slow.bytes(20 * 8);
     slow.socket.pause();
     let expected = '';
-    for (let round = 0; round < 300; round++) {
+    // The node holds bytes for the slow reader only once the socket is full, however large its buffers are.
+    for (let round = 0; server.heldBytes < 2 * 1024 * 1024; round++) {
       slow.send(`get k${round % 20}\r\n`);
       expected += `${blockOf(round % 20)}END\r\n`;
       other.send(`get k${(round + 7) % 20}\r\n`);
@@ -224,22 +229,19 @@ describe('the client port', () => {
     'keeps no copy of a large value for clients that do not read it (%s protocol)',
     { tags: 'long' },
     async (protocol) => {
-      const { port, server } = await serveStore();
+      const { connect, counters, memory } = serveFakeSockets({}, unslicedReplica());
       const value = `${'first'.repeat(200_000)}.`;
-      const writer = await newClient(port);
+      const writer = connect();
       writer.send(set('a', value));
       await writer.reply('STORED\r\n');
       const isText = protocol === 'text';
       const request = isText ? 'get a\r\n' : packet(Opcode.get, { key: 'a' });
-      const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
+      const readers = Array.from({ length: 10 }, () => connect());
       for (const { socket } of readers) socket.pause();
-      for (const reader of readers) reader.send(request.repeat(READS_TO_FILL_SOCKET));
-      await quiet(
-        () => server.heldBytes,
-        () => server.counters.bytes_written,
-      );
-      expect(server.heldBytes).toBeGreaterThan(0);
-      expect(server.heldBytes).toBeLessThan(readers.length * 150_000);
+      for (const reader of readers) reader.send(request.repeat(3));
+      await quiet(() => counters.bytes_written);
+      expect(memory.bytes).toBeGreaterThan(0);
+      expect(memory.bytes).toBeLessThan(readers.length * 150_000);
       writer.send(set('a', 'second'));
       await writer.reply('STORED\r\n');
       for (const reader of readers) {
@@ -249,57 +251,43 @@ describe('the client port', () => {
         const values = isText
           ? [...replies.matchAll(/VALUE a 0 (\d+)\r\n(\w+\.?)\r\nEND\r\n/g)].map(([, , text]) => text)
           : responsesOf(replies).flatMap((response) => (response.opcode === Opcode.get ? [response.value] : []));
-        expect(values.length).toBe(READS_TO_FILL_SOCKET);
-        const begun = values.lastIndexOf(value) + 1;
-        expect(begun).toBeGreaterThan(0);
-        expect(values.every((text, i) => text === (i < begun ? value : 'second'))).toBe(true);
+        expect(values.map((text) => (text === value ? 'first' : text))).toEqual(['first', 'second', 'second']);
       }
-      expect(server.heldBytes).toBe(0);
+      expect(memory.bytes).toBe(0);
     },
   );
 
-  it('keeps clients that do not read a large value that is still in the store', async () => {
-    const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
-    await converse(port, set('a', 'x'.repeat(1_000_000)));
-    const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
-    for (const reader of readers) {
-      reader.socket.pause();
-      reader.send('get a\r\n'.repeat(READS_TO_FILL_SOCKET));
-    }
-    await until(() => server.heldBytes > 0);
-    await quiet(() => server.counters.bytes_written);
-    expect(server.counters.memory_kicks).toBe(0);
-  });
-
-  it('evicts clients that do not read large values that the store has replaced', async () => {
-    const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
-    const writer = await newClient(port);
-    const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
-    const replaceValue = async () => {
+  it.each([
+    { title: 'keeps clients that do not read a large value that is still in the store', isReplaced: false, kept: 10 },
+    { title: 'evicts clients that do not read large values that the store has replaced', isReplaced: true, kept: 2 },
+  ])('$title', async ({ isReplaced, kept }) => {
+    const { connect, counters } = serveFakeSockets({ heldBytesMax: 3_000_000 }, unslicedReplica());
+    const writer = connect();
+    const storeValue = async () => {
       writer.send(set('a', 'x'.repeat(1_000_000)));
       await writer.reply('STORED\r\n');
     };
+    await storeValue();
+    const readers = Array.from({ length: 10 }, () => connect());
     for (const reader of readers) {
-      await replaceValue();
       reader.socket.pause();
-      reader.send('get a\r\n'.repeat(READS_TO_FILL_SOCKET));
-      await quiet(() => server.counters.bytes_written);
+      reader.send('get a\r\n');
+      await quiet(() => counters.bytes_written);
+      if (isReplaced) await storeValue();
     }
-    // If a socket takes more bytes after a pause, its client moves on to the current value, which costs nothing.
-    while (server.counters.memory_kicks < 7) {
-      await replaceValue();
-      await quiet(() => server.counters.bytes_written);
-    }
-    expect(server.connections).toBeLessThan(5);
+    await quiet(() => counters.memory_kicks);
+    expect({ kept: readers.filter(({ closed }) => !closed).length, kicks: counters.memory_kicks }).toEqual({
+      kept,
+      kicks: readers.length - kept,
+    });
   });
 
   it('serves other clients during a key dump', async () => {
-    const replica = new FakeReplica({ longWorkMs: 3, longWorkClock: hastyClock });
-    const { port } = await serveStore({}, replica);
-    const writer = await newClient(port);
+    const { connect } = serveFakeSockets({}, replicaWithSlices(3));
+    const writer = connect();
     writer.send(Array.from({ length: 1000 }, (_, i) => set(`key${i}`, 'x')).join(''));
     await writer.bytes(8 * 1000);
-    const client = await newClient(port);
+    const client = connect();
     client.send('lru_crawler metadump all\r\nversion\r\n');
     await until(() => client.received.length > 0);
     writer.send('version\r\n');
@@ -312,8 +300,8 @@ describe('the client port', () => {
   });
 
   it('time-slices a long pipeline of small requests', async () => {
-    const replica = new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock });
-    const { port } = await serveStore({ queuedBytesMax: 1000 * TEN_REQUESTS_BYTES }, replica);
+    const replica = replicaWithSlices(1);
+    const { connect } = serveFakeSockets({ queuedBytesMax: 1000 * TEN_REQUESTS_BYTES }, replica);
     const propose = replica.propose.bind(replica);
     const takenInTurns: number[] = [];
     let taken = 0;
@@ -326,7 +314,7 @@ describe('the client port', () => {
       }
       propose(command, completion);
     };
-    const client = await newClient(port);
+    const client = connect();
     client.send(set('a', 'x').repeat(3000));
     expect(await client.bytes(8 * 3000)).toBe('STORED\r\n'.repeat(3000));
     expect(takenInTurns[0]).toBeGreaterThan(255);
@@ -334,7 +322,7 @@ describe('the client port', () => {
   });
 
   it('spreads a mass disconnect over several event loop iterations', async () => {
-    const { port, server } = await serveStore({}, new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock }));
+    const { port, server } = await serveStore({}, replicaWithSlices(1));
     const clients = await Promise.all(Array.from({ length: 100 }, () => newClient(port)));
     for (const client of clients) client.send('version\r\n');
     for (const client of clients) await client.reply('\r\n');
@@ -347,14 +335,30 @@ describe('the client port', () => {
     expect(mostInTurn).toBeLessThan(5);
   });
 
-  it('resumes a large request in the next time slice', async () => {
-    const { port } = await serveStore({}, new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock }));
-    const client = await newClient(port);
-    const value = 'v'.repeat(1_000_000);
-    client.send(set('a', value));
-    expect(await client.reply('\r\n')).toBe('STORED\r\n');
-    client.send('get a\r\n');
-    expect(await client.reply('END\r\n')).toBe(`VALUE a 0 ${value.length}\r\n${value}\r\nEND\r\n`);
+  it('receives large requests that arrive together in separate time slices', async () => {
+    /** The most bytes that the node reads in one event loop iteration. */
+    const measure = async (replica: FakeReplica) => {
+      const { connect, counters } = serveFakeSockets({}, replica);
+      const values = [...'abcdefgh'].map((letter) => letter.repeat(1_000_000));
+      const clients = values.map((value, i) => {
+        const client = connect(2 * value.length);
+        client.send(set(`key${i}`, value));
+        return client;
+      });
+      let bytesMax = 0;
+      while (clients.some(({ received }) => received === '')) {
+        const before = counters.bytes_read;
+        await nextIteration();
+        bytesMax = Math.max(bytesMax, counters.bytes_read - before);
+      }
+      for (const [i, client] of clients.entries()) {
+        client.send(`get key${i}\r\n`);
+        expect((await client.reply('END\r\n')).includes(`\n${values[i]}\r`)).toBe(true);
+      }
+      return bytesMax;
+    };
+    expect(await measure(unslicedReplica())).toBeGreaterThan(8_000_000);
+    expect(await measure(replicaWithSlices(1))).toBeLessThan(3_000_000);
   });
 
   it('evicts the client that has held the most memory for the longest', async () => {
@@ -371,18 +375,5 @@ describe('the client port', () => {
     holders[1]?.send('x\r\n');
     expect(await holders[1]?.reply('\r\n')).toBe('STORED\r\n');
     expect(await converse(port, 'stats\r\n')).toMatch(/STAT memory_kicks 1\r\n/);
-  });
-
-  it('receives a large value in small chunks in linear time', async () => {
-    const { port } = await serveStore();
-    const client = await newClient(port);
-    const value = 'v'.repeat(DEFAULT_CLIENT_LIMITS.itemBytesMax - 100);
-    client.send(`set a 0 0 ${value.length}\r\n`);
-    for (let sent = 0; sent < value.length; sent += 500) {
-      client.send(value.slice(sent, sent + 500));
-      if (sent % 5000 === 0) await turn();
-    }
-    client.send('\r\n');
-    expect(await client.reply('\r\n')).toBe('STORED\r\n');
   });
 });

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { type MemoryHolder, PortMemory } from '../../../src/server/sharing/memory.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { serveFakeSockets } from '../../support/fake-socket.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 
@@ -108,21 +109,21 @@ describe('a client port', () => {
 
   it('returns to zero after all clients have disconnected', async () => {
     const replica = new FakeReplica();
-    const { port, server } = await serveStore({}, replica);
-    const client = await newClient(port);
+    const { connect, connections, memory } = serveFakeSockets({}, replica);
+    const client = connect();
     client.send(`set x 0 0 ${MIB / 2}\r\n${'x'.repeat(MIB / 2)}\r\n`);
     await client.reply('STORED\r\n');
     client.socket.pause();
     client.send(`${'get x x\r\n'.repeat(20)}mg x T0 v\r\ngat 0 x y x\r\nset y 0 0 1000\r\nunfinished`);
-    while (server.heldBytes < MIB / 16) await turn();
+    while (memory.bytes < MIB / 16) await turn();
     replica.hold = true;
-    const other = await newClient(port);
+    const other = connect();
     other.send('gat 0 x y\r\nmg y N9 c\r\nget x y\r\nget ');
     while (replica.pendingReads === 0) await turn();
-    for (const { socket } of [client, other]) socket.resetAndDestroy();
-    while (server.connections > 0) await turn();
+    for (const { socket } of [client, other]) socket.destroy();
+    while (connections.size > 0) await turn();
     replica.release();
     while (replica.pendingWrites + replica.pendingReads > 0) await turn();
-    expect(server.heldBytes).toBe(0);
+    expect(memory.bytes).toBe(0);
   });
 });
