@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -90,6 +90,22 @@ describe('.ci/run', () => {
     expect(stdout).toMatch(/^npm test +v26\.\S+ +2 +1 /m);
     expect(stdout).not.toContain('\r');
     expect(status).toBe(1);
+  });
+
+  it.runIf(process.getuid?.() === 0)('runs npm test once as another user if it is started as root', () => {
+    linkPrograms('setpriv', 'chown');
+    chmodSync(folder, 0o755);
+    const npm = `${STUBS.npm}; [ "$1" != test ] || echo "uid $UID, owns the clone: $([ -O . ] && echo yes)"`;
+    writeFileSync(join(folder, 'cp'), `#!${folder}/bash\nmkdir "$3"\n`, { mode: 0o755 });
+    const { status, stdout } = run({ id: 'echo 0', npm });
+    expect(stdout.match(/^uid \d+/gm)).toEqual(['uid 65534', 'uid 0']);
+    expect(stdout).toContain('uid 65534, owns the clone: yes');
+    expect(stdout).toMatch(/^npm test +v20\.\S+ +2 +0 +1 /m);
+    expect(status).toBe(0);
+  });
+
+  it('lists the run without root as skipped if it cannot change the user', () => {
+    expect(run({ id: 'echo 0' }).stdout).toContain('the run without root [setpriv is missing');
   });
 
   it.each([
