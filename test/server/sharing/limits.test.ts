@@ -358,7 +358,7 @@ describe('the client port', () => {
       return bytesMax;
     };
     expect(await measure(unslicedReplica())).toBeGreaterThan(8_000_000);
-    expect(await measure(replicaWithSlices(1))).toBeLessThan(3_000_000);
+    expect(await measure(replicaWithSlices(1))).toBeLessThan(1_000_000);
   });
 
   it('evicts the client that has held the most memory for the longest', async () => {
