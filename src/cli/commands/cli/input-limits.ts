@@ -43,7 +43,7 @@ export function tooManyWordsError(countMax: number): RaftkvError {
 
 export function transactionTooLargeError(bytesMax: number): RaftkvError {
   return tooLargeError(
-    `the transaction's writes take more than ${bytesText(bytesMax)} of memory, which is too large to commit`,
+    `the transaction takes more than ${bytesText(bytesMax)} of memory, which is too large to commit`,
     'Check that `commit` is not missing, or split the transaction.',
   );
 }

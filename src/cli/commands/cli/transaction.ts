@@ -112,26 +112,34 @@ export class ShellTransaction {
 }
 
 /** Far more than a node accepts, so that only a script whose `commit` may never come is stopped here. */
-const WRITES_BYTES_MAX = ITEM_TEXT_BYTES_MAX;
-/** Roughly the memory that a pending write takes besides its value. */
-const WRITE_OVERHEAD_BYTES = 1_024;
+const TRANSACTION_BYTES_MAX = ITEM_TEXT_BYTES_MAX;
+/** Roughly the memory that a key takes besides its value, whether it is read or written. */
+const KEY_OVERHEAD_BYTES = 1_024;
 
-/** Returns `transaction.set` with a limit on the memory of the pending writes. A key's last write replaces the others. */
-function boundedSet(transaction: Transaction): Transaction['set'] {
+/** Limits the memory that a script's input can make a transaction hold. A key's last write replaces the others. */
+function withMemoryLimit(transaction: Transaction): Pick<Transaction, 'getItem' | 'set'> {
   const bytesOfKey = new Map<string, number>();
   let totalBytes = 0;
-  return (key, value, options) => {
-    const bytes = Buffer.byteLength(value) + WRITE_OVERHEAD_BYTES;
+  const charge = (key: string, valueBytes: number) => {
+    const bytes = valueBytes + KEY_OVERHEAD_BYTES;
     totalBytes += bytes - (bytesOfKey.get(key) ?? 0);
-    if (totalBytes > WRITES_BYTES_MAX) throw transactionTooLargeError(WRITES_BYTES_MAX);
+    if (totalBytes > TRANSACTION_BYTES_MAX) throw transactionTooLargeError(TRANSACTION_BYTES_MAX);
     bytesOfKey.set(key, bytes);
-    transaction.set(key, value, options);
+  };
+  return {
+    async getItem(key) {
+      if (!bytesOfKey.has(key)) charge(key, 0);
+      return transaction.getItem(key);
+    },
+    set(key, value, options) {
+      charge(key, Buffer.byteLength(value));
+      transaction.set(key, value, options);
+    },
   };
 }
 
 function itemOperations(transaction: Transaction): ItemOperations {
-  const { getItem } = transaction;
-  const set = boundedSet(transaction);
+  const { getItem, set } = withMemoryLimit(transaction);
   return {
     getItem,
     async set(key, value, options) {

@@ -97,9 +97,15 @@ describe('a script', () => {
     truncateSync(file, 8 * MIB);
     const script = (keys: string) => `begin\n${[...keys].map((key) => `set ${key} --file '${file}'\n`).join('')}abort`;
     pipe(script('abcdefghi'));
-    expect((await run('cli')).stderr).toContain("the transaction's writes take more than 64 MiB");
+    expect((await run('cli')).stderr).toContain('the transaction takes more than 64 MiB');
     pipe(script('aaaaaaaaa'));
     expect((await run('cli')).stderr).toBe('');
+  });
+
+  it('aborts a transaction that keeps reading new keys', { tags: 'long' }, async () => {
+    const { run } = await serveCluster();
+    pipe(`begin\n${Array.from({ length: 70_000 }, (_, i) => `delete k${i}\n`).join('')}abort`);
+    expect((await run('cli')).stderr.includes('the transaction takes more than 64 MiB')).toBe(true);
   });
 });
 
