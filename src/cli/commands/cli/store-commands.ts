@@ -277,7 +277,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     summary: 'show the writes of all clients as they happen, until Ctrl-C',
     example: 'watch',
     note: 'To watch one key or prefix, or to run a command when it changes, use `follow`.',
-    async run({ client, show, signal }) {
+    async run({ client, show, signal: interrupted }) {
+      const signal = AbortSignal.any([interrupted, outputClosed]);
       // While this process is blocked, the node would skip writes.
       neverBlockOn('stdout');
       await client.watch((change) => {

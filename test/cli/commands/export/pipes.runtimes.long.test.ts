@@ -52,3 +52,13 @@ it('an export whose reader has enough exits without reporting success or failure
 it('a failed export leaves a redirected file empty', async () => {
   expect(await runScript(`${EXPORT} --backup missing > out; cat out`)).toMatchObject({ code: 0, stdout: '' });
 });
+
+it.each(['watch', 'follow', 'list'])(
+  '`cli %s` ends when its reader has enough, while others write',
+  async (command) => {
+    const cli = '"$NODE" "$BINARY" cli --config "$SOURCE"';
+    const script = `while [ ! -e done ]; do ${cli} set k 1; done >/dev/null &
+    ${cli} ${command} | head -1; echo "exit \${PIPESTATUS[0]}"; touch done; wait`;
+    expect(await runScript(script)).toMatchObject({ stdout: expect.stringMatching(/^.*k.*\nexit 0\n$/) });
+  },
+);
