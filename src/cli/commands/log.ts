@@ -213,13 +213,17 @@ function describeExamination(directory: string, examination: Examination, latest
   const damagedDirectory = join(directory, DAMAGED_DIRECTORY);
   if (latest !== null)
     lines.push(`note       the node's intact data ends with entry ${latest.index} of term ${latest.term}`);
-  if (latest !== null && latest.directory !== directory)
+  const isSetAside = latest !== null && latest.directory !== directory;
+  if (isSetAside)
     lines.push(`note       that data is in ${latest.directory}; keep it, because \`raftkv recover\` needs it`);
   else if (existsSync(damagedDirectory))
     lines.push(`note       files that the node set aside are in ${damagedDirectory}`);
+  const intact = isSetAside
+    ? "The current files are intact, but lack the node's latest data. Compare nodes by the entry and term in the note."
+    : 'All files are intact.';
   const verdict =
     faults.length === 0
-      ? 'All files are intact.'
+      ? intact
       : 'Nothing was changed. If a majority of the nodes is intact, this node repairs itself when it starts. Otherwise, `raftkv recover` continues with the ' +
         'remaining data. See docs/guides/troubleshooting.md, "A disk was lost or corrupted".';
   return `${lines.join('\n')}\n\n${verdict}\n`;

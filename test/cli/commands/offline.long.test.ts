@@ -716,6 +716,7 @@ describe('raftkv recover --force-new-cluster', () => {
     const before = readFileSync(fileIn(source, 'wal'));
     await logVerifyCommand(directory, { json: false });
     expect(output).toContain(`ends with entry 13 of term 4\nnote       that data is in ${source}; keep it`);
+    expect(output).not.toContain('All files are intact');
     await recoverCommand(options());
     expect(output).toContain(`now forms a new cluster with 4 items. Its old files are in ${source} and`);
     expect(readFileSync(fileIn(source, 'wal')).equals(before)).toBe(true);
