@@ -73,7 +73,14 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
         isShared: isShared(),
       }));
   const events = new EventEmitter().setMaxListeners(0);
-  const report = (error: unknown) => events.listenerCount('error') > 0 && events.emit('error', error);
+  const report = (error: unknown) => {
+    try {
+      events.emit('error', error);
+    } catch (thrown) {
+      // Without a listener, both this emitter and Keyv 6 throw the error back, which would override `throwOnErrors`.
+      if (thrown !== error) throw thrown;
+    }
+  };
   /** Applies `throwOnErrors` to a whole call, so that a batch reports at most one error. */
   const orFallback = <Result>(call: Promise<Result>, fallback: Result): Promise<Result> =>
     call.catch((error: unknown) => {

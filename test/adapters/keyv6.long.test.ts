@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import type { KeyvStoreAdapter } from 'keyv';
 import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import { keyvStore } from '../../src/adapters/keyv.ts';
+import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/main.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { installPackages } from '../support/install-packages.ts';
@@ -15,6 +16,9 @@ interface Keyv6 {
   get(key: string | number): Promise<unknown>;
   set(key: string | number, value: unknown, ttl?: number | null): Promise<boolean>;
   setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<boolean[]>;
+  getMany(keys: string[]): Promise<unknown[]>;
+  on(event: 'error', listener: (error: unknown) => void): void;
+  delete(key: string): Promise<boolean>;
   has(key: string): Promise<boolean>;
   deleteMany(keys: string[]): Promise<boolean[]>;
   clear(): Promise<void>;
@@ -115,4 +119,58 @@ it('reports an expired item as missing if Keyv leaves that to the store', async 
   expect(await cache.has('a')).toBe(true);
   vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 60_102);
   expect(await cache.has('a')).toBe(false);
+});
+
+/** Every call of a closed client fails at once, as it would after its timeout in an outage. */
+async function closedClient(): Promise<Client> {
+  const client = await newLibraryClient();
+  await client.close();
+  return client;
+}
+
+it.for([{ place: 'the Keyv' }, { place: 'the store', namespace: 'users' }])(
+  'returns a miss or false with throwOnErrors: false, no error listener and the namespace set on $place',
+  async ({ namespace }) => {
+    const store = keyvStore(await closedClient(), { throwOnErrors: false, namespace });
+    const users = new Keyv({ store, namespace: 'users' });
+    expect({
+      get: await users.get('1'),
+      getMany: await users.getMany(['1', '2']),
+      has: await users.has('1'),
+      set: await users.set('1', 'Ada'),
+      setMany: await users.setMany([{ key: '1', value: 'Ada' }]),
+      delete: await users.delete('1'),
+      deleteMany: await users.deleteMany(['1', '2']),
+    }).toEqual({
+      get: undefined,
+      getMany: [undefined, undefined],
+      has: false,
+      set: false,
+      setMany: [false],
+      delete: false,
+      deleteMany: [false, false],
+    });
+  },
+);
+
+it('rejects a failed clear with throwOnErrors: false only if Keyv clears through the iterator', async () => {
+  const client = await closedClient();
+  const open = (namespace?: string) =>
+    new Keyv({ store: keyvStore(client, { throwOnErrors: false, namespace }), namespace: 'users' });
+  await expect(open('users').clear()).resolves.toBeUndefined();
+  await expect(open().clear()).rejects.toThrow(RaftkvError);
+});
+
+it('reports a failure to the error listener with throwOnErrors: false', async () => {
+  const cache = new Keyv({ store: keyvStore(await closedClient(), { throwOnErrors: false }) });
+  const listener = vi.fn();
+  cache.on('error', listener);
+  expect(await cache.get('1')).toBeUndefined();
+  expect(listener).toHaveBeenLastCalledWith(expect.objectContaining({ message: expect.stringContaining('"keyv:1"') }));
+});
+
+it('rejects a failed call by default if there is no error listener', async () => {
+  const cache = new Keyv({ store: keyvStore(await closedClient()) });
+  await expect(cache.get('1')).rejects.toThrow(RaftkvError);
+  await expect(cache.set('1', 'x')).rejects.toThrow(RaftkvError);
 });
