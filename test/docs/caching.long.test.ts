@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
@@ -28,6 +28,15 @@ beforeAll(async () => {
 }, TEST_MS_MAX);
 afterAll(() => cluster?.stop());
 
+async function createProject(packages: string[], skip: TestContext['skip']): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  skip(!(await installPackages(folder, packages, { type: 'module' })), `npm cannot install ${packages[0]} here`);
+  for (const name of ['package.json', 'dist'])
+    cpSync(join(ROOT, name), join(folder, 'node_modules/raftkv', name), { recursive: true });
+  return folder;
+}
+
 /** Changes only the recipe's TTL, which must not end on a slow machine. */
 function readRecipe(heading: string) {
   const section = GUIDE.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
@@ -42,11 +51,7 @@ function readRecipe(heading: string) {
  */
 async function run(heading: string, ending: string, application: string, skip: TestContext['skip']): Promise<unknown> {
   const { packages, code } = readRecipe(heading);
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  skip(!(await installPackages(folder, packages, { type: 'module' })), `npm cannot install ${heading} here`);
-  for (const name of ['package.json', 'dist'])
-    cpSync(join(ROOT, name), join(folder, 'node_modules/raftkv', name), { recursive: true });
+  const folder = await createProject(packages, skip);
   const options = { nodes: cluster.addresses, timeoutMs: PATIENCE_MS, keyPrefix: `${heading}:` };
   const recipe = `import { database, store } from './shared.js';\n${code}\n${ending}`;
   const files = {
@@ -141,4 +146,37 @@ it('got requests once, keeps namespaces apart and sets TTLs', { timeout: TEST_MS
     isReadByOther: false,
     allExpire: true,
   });
+});
+
+const USE_NITRO = `
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { listener } from './.output/server/index.mjs';
+
+const server = createServer(listener);
+await once(server.listen(0, '127.0.0.1'), 'listening');
+const response = await fetch('http://127.0.0.1:' + server.address().port);
+process.stdout.write(await response.text(), () => process.exit());
+`;
+
+it("a built Nitro server stores its data with the guide's configuration", { timeout: TEST_MS_MAX }, async ({
+  skip,
+}) => {
+  const [, storage = ''] = /`nitro.config.ts`.*`(storage: .*)`/.exec(GUIDE) ?? expect.fail('no recipe for Nitro');
+  const nodes = `nodes: ${JSON.stringify(cluster.addresses)}, timeoutMs: ${PATIENCE_MS}`;
+  const folder = await createProject(['nitropack@2.14.0'], skip);
+  mkdirSync(join(folder, 'routes'));
+  const files = {
+    'nitro.config.ts': `export default { preset: 'node-listener', ${storage.replace(/nodes: \[.*\]/, nodes)} };`,
+    'routes/index.js': `export default defineEventHandler(async () => {
+      await useStorage('data').setItem('tea', ${JSON.stringify(PRICE)});
+      return useStorage('data').getItem('tea');
+    });`,
+    'main.js': USE_NITRO,
+  };
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
+  const node = (...args: string[]) => promisify(execFile)(process.execPath, args, { cwd: folder });
+  await node('node_modules/nitropack/dist/cli/index.mjs', 'build');
+  expect(JSON.parse((await node('main.js')).stdout)).toEqual(PRICE);
+  expect((await cluster.command('cli', 'keys', 'data:')).stdout).toBe('data:tea\n');
 });
