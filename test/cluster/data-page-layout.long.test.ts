@@ -63,6 +63,8 @@ it.skipIf(!hasBrowser)('fits the data page on a phone and a laptop, and contacts
   await see(page, 'Stored version');
   await checkLayout(page, 'conflict');
   await follow(page, 'New item');
+  // Until the new form appears, the editor is still that of the previous item.
+  await field(page, 'Key').waitFor();
   await field(page).fill('{"a": 1,\n"b" 2}');
   await press(page, 'Set TTL');
   await see(page, 'valid JSON');
