@@ -174,3 +174,17 @@ it('rejects a failed call by default if there is no error listener', async () =>
   await expect(cache.get('1')).rejects.toThrow(RaftkvError);
   await expect(cache.set('1', 'x')).rejects.toThrow(RaftkvError);
 });
+
+it.for([true, false])(
+  'throws no failure once Keyv has an error listener, with throwOnErrors: %s',
+  async (throwOnErrors) => {
+    const cache = new Keyv({ store: keyvStore(await closedClient(), { throwOnErrors }), namespace: 'users' });
+    await expect(entriesOf(cache)).rejects.toThrow(RaftkvError);
+    const listener = vi.fn();
+    cache.on('error', listener);
+    expect(await entriesOf(cache)).toEqual({});
+    expect(listener).toHaveBeenCalledWith(expect.any(RaftkvError));
+    expect(await cache.set('1', 'Ada')).toBe(false);
+    await expect(cache.clear()).resolves.toBeUndefined();
+  },
+);
