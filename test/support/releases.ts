@@ -15,6 +15,7 @@ export const RELEASES = [
   { version: '1.2.0', commit: '9870249c', level: 10 },
   { version: '1.3.0', commit: '1434968f', level: 10 },
   { version: '1.3.1', commit: 'a8e0f78f', level: 10 },
+  { version: '1.3.2', commit: '3b3e94eb', level: 10 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
