@@ -12,7 +12,7 @@ interface ClusterState {
   readonly leader: number;
 }
 
-/** Tells the operator how to get the data back if voters have lost theirs and no majority is intact; otherwise empty. */
+/** Returns the steps of a recovery if voters have lost data and no majority is intact, and otherwise ''. */
 export function describeRecoverySteps(config: Config, { reports, voters, leader }: ClusterState): string {
   const replicas = reports.flatMap(({ node, response }) => (voters.includes(node.id) && response?.replica) || []);
   const lost = replicas.filter(({ lifecycle }) => lifecycle !== 'normal').map(({ nodeId }) => nodeId);

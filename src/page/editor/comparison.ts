@@ -20,7 +20,7 @@ const TEXT_LINES_MAX = 250_000;
 /** The changed lines of both texts together. CodeMirror lays out deleted lines even if they are out of view. */
 const CHANGED_CHARACTERS_MAX = 256 * 1024;
 const CHANGED_LINES_MAX = 10_000;
-/** Of the deleted lines. A browser takes quadratic time to lay out a line that keeps changing its script or direction. */
+/** A browser takes quadratic time to lay out a deleted line that keeps changing its script or direction. */
 const DELETED_NON_ASCII_CHARACTERS_MAX = 16 * 1024;
 /** Enough to find about 5,000 deleted or inserted lines one by one. */
 const LINE_STEPS_MAX = 16_000_000;

@@ -28,8 +28,8 @@ export function diff(a: readonly string[], b: readonly string[], stepsMax: numbe
 }
 
 /**
- * Myers, "An O(ND) Difference Algorithm and Its Variations". `rounds[edits][insertions]` is the furthest position in `a`
- * that so many edits reach, if so many of them are insertions. Each entry costs a step, which also bounds the memory.
+ * Myers, "An O(ND) Difference Algorithm and Its Variations". `rounds[edits][insertions]` is the furthest position in
+ * `a` that so many edits reach, if so many of them are insertions. Each entry costs a step, which also bounds memory.
  */
 function search(a: readonly string[], b: readonly string[], whole: Span, stepsMax: number): Int32Array[] | null {
   const { fromA, toA, toB } = whole;

@@ -125,7 +125,7 @@ function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }
   return `catching up: ${parts.join('; ')}`;
 }
 
-/** Whether this is a new node that has not been added yet. A node that knows no voters may be a member that lost data. */
+/** Whether this is a new node that has not been added yet. One that knows no voters may be a member that lost data. */
 function isWaitingToBeAdded({ lifecycle, nodeId, voters, learners }: ReplicaStatus): boolean {
   return lifecycle === 'recovering' && voters.length > 0 && !voters.includes(nodeId) && !learners.includes(nodeId);
 }

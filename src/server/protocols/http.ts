@@ -261,7 +261,7 @@ function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   const { output } = context;
   const isNotModified = ifNoneMatch !== '' && matchesEtagCondition(ifNoneMatch.replaceAll('W/', ''), item.cas);
   writeHead(slot, isNotModified ? '304 Not Modified\r\n' : '200 OK\r\n', context);
-  // Always sent, because a client may keep the headers that a 304 omits, and `touch` can remove a TTL without a new ETag.
+  // Always sent: a client may keep the headers that a 304 omits, and `touch` can remove a TTL without a new ETag.
   const ttlSeconds = Number.isFinite(item.expiresAtMs) ? ttlSecondsLeft(item.expiresAtMs, freshNowMs(context)) : -1;
   output.latin1(`etag: "${item.cas}"\r\nraftkv-ttl: ${ttlSeconds}\r\n`);
   output.latin1(isNotModified ? NOT_MODIFIED_HEADERS : `${VALUE_HEADERS}${item.valueLength}\r\n\r\n`);

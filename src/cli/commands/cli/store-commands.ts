@@ -294,7 +294,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
 };
 
-/** `watch` cannot make the writers wait. This much unread output, about 100,000 lines, lets a reader survive a burst. */
+/** `watch` cannot make the writers wait. This much unread output, about 100,000 lines, absorbs a burst. */
 const WATCH_UNREAD_BYTES_MAX = 8 * 1024 * 1024;
 
 function fellBehindError(): RaftkvError {

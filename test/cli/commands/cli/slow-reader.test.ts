@@ -15,7 +15,7 @@ const PIECE = 'x'.repeat(MIB / 4);
 
 const itemOf = (value: string): Item => ({ value: Buffer.from(value), flags: 0, ttlSeconds: null, unique: '1' });
 
-/** The clients below never wait for I/O, so after one iteration of the event loop, only the reader holds a command up. */
+/** The clients below never wait for I/O, so after one turn of the event loop, only the reader holds a command up. */
 function run(words: string[], stub: object, signal = new AbortController().signal) {
   const client = stub as RaftkvClient;
   const show: StoreContext['show'] = ({ text }) => printData(`${text}\n`);
