@@ -4,6 +4,7 @@ import type { SessionData } from 'express-session';
 import type { TransactionContext } from '../../src/library/main.ts';
 import { commonHandlers, type ItemHandlers, readClientSettings, serveCalls } from './calls.ts';
 import { readPassword, readTls } from './credentials.ts';
+import { EPHEMERAL_KEYS, EPHEMERAL_SECONDS } from './ephemeral-keys.ts';
 import { LOCK_SECONDS, LOCK_WAIT_MS_MAX, workUnderLock } from './locks.ts';
 
 interface Job {
@@ -23,14 +24,14 @@ interface JobsExample {
 
 /** A specifier in a variable keeps the bundler from resolving it. */
 const load = <Module>(specifier: string) => import(specifier) as Promise<Module>;
-const { connect, lock } = await load<typeof import('../../src/library/main.ts')>('raftkv');
+const { connect, hold, lock } = await load<typeof import('../../src/library/main.ts')>('raftkv');
 const { sessionStore } = await load<typeof import('../../src/adapters/session.ts')>('raftkv/session');
 const { rateLimitStore } = await load<typeof import('../../src/adapters/rate-limit.ts')>('raftkv/rate-limit');
 const jobs = await load<JobsExample>('./node_modules/raftkv/examples/jobs.js');
 
 const RETRY_MS = 1000;
 
-const { folder, nodes, touchAfter } = readClientSettings();
+const { folder, nodes, touchAfter, holdsEphemeralKeys } = readClientSettings();
 const store = connect({
   nodes: nodes.map(({ clientPort }) => `127.0.0.1:${clientPort}`),
   user: 'app',
@@ -62,6 +63,9 @@ async function retry<Result>(step: () => Promise<Result>): Promise<Result> {
     }
   }
 }
+
+if (holdsEphemeralKeys)
+  for (const key of EPHEMERAL_KEYS) void retry(() => hold(store, key, 'up', { ttlSeconds: EPHEMERAL_SECONDS }));
 
 const bank = retry(() => store.follow('app:bank:'));
 const jobOptions = { ttlSeconds: LOCK_SECONDS, retryDelayMs: 200, attemptsMax: 20, onError: logJobError };

@@ -28,6 +28,7 @@ export interface ClientSettings {
   readonly folder: string;
   readonly nodes: readonly { readonly clientPort: number; readonly httpPort: number }[];
   readonly touchAfter: number;
+  readonly holdsEphemeralKeys?: boolean;
   readonly seed: number;
 }
 

@@ -103,7 +103,7 @@ async function createClients(project: string, cluster: Cluster, journal: Journal
   ];
   // Applications are not told about node 4, so they have to discover it.
   const applications = [1, 0, 60].map((touchAfter, i) => {
-    const args = argv('application.js', { nodes: nodes.slice(0, 3), touchAfter });
+    const args = argv('application.js', { nodes: nodes.slice(0, 3), touchAfter, holdsEphemeralKeys: i === 0 });
     return new Program<ApplicationHandlers>(`app-${i + 1}`, args, journal);
   });
   const relayedPort = plant === 'forgotten-request-id' ? 'httpPort' : 'clientPort';

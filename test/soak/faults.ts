@@ -6,9 +6,9 @@ import type { TLSSocket } from 'node:tls';
 import { connect, type MemcachedClient } from '../support/memcached-client.ts';
 import { throttle } from '../support/slowness.ts';
 import { textLogin } from '../support/users.ts';
-import { CATALOG_KEYS, checkCatalog } from './catalog.ts';
 import { handOutCertificates, readPassword, readTls } from './credentials.ts';
 import { NEVER_RESTARTED } from './deployment.ts';
+import { undoMistakes } from './mistakes.ts';
 import { eventually } from './patience.ts';
 import type { Soak } from './soak.ts';
 
@@ -22,8 +22,6 @@ const SLOW_EXTRA_MS = 10_000;
 const ROUND_TRIPS_MS = [20, 100, 300];
 /** How long clients get to finish a login with the old password. */
 const PASSWORD_OVERLAP_MS = 2000;
-/** Allows for the leader's coarser timestamps, and is too short to reach the previous mistake. */
-const UNDO_MARGIN_MS = 200;
 /** Node 1 is never restarted, and nodes 3 and 4 replace each other. */
 const [FIRST_REPLACEABLE, SECOND_REPLACEABLE] = [3, 4];
 
@@ -54,7 +52,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   'replace a member': replaceMember,
   'renew certificates': renewCertificates,
   'rotate passwords': rotatePasswords,
-  'undo a mistake': undoMistake,
+  'undo a mistake': ({ soak }) => undoMistakes(soak),
 };
 
 /** Goes through all faults in a random order, again and again. `pauseMs` is the mean time between two of them. */
@@ -244,16 +242,4 @@ async function rotatePasswords({ soak, members }: Stage): Promise<string> {
     soak.revocationSteps++;
   }
   return 'all nodes reject the old ones';
-}
-
-async function undoMistake({ soak }: Stage): Promise<string> {
-  const { connectAs, raftkv } = soak.deployment;
-  const keys = [...new Set(Array.from({ length: 40 }, () => soak.random.pick(CATALOG_KEYS)))];
-  const since = new Date(Date.now() - UNDO_MARGIN_MS).toISOString();
-  const client = connectAs('deploy');
-  await Promise.all(keys.map((key, i) => (i % 2 === 0 ? client.delete(key) : client.set(key, 'a mistake'))));
-  await client.close();
-  await raftkv(['undo', '--user', 'deploy', '--prefix', 'catalog:', '--since', since, '--strict', '--apply']);
-  await checkCatalog(soak);
-  return `${keys.length} items deleted or overwritten`;
 }
