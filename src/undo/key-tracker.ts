@@ -14,7 +14,8 @@ import { exptimeOf, type Target } from './writes.ts';
  *   unselected touch.
  * - Any other unselected write since then is a cause of conflict, even if it changed nothing: a logout that finds its
  *   session already flushed still means that the session must stay gone.
- * - The keys of a selected transaction form a group. Transactions that share a key form one group.
+ * - The keys of a selected transaction form a group. Transactions that share a key form one group. A
+ *   renewal ties no keys together.
  */
 
 export interface Cause extends Pick<Change, 'id' | 'timeMs' | 'user'>, Pick<ItemChange, 'key' | 'operation'> {}
@@ -86,8 +87,9 @@ export class KeyTracker {
   }
 
   /** Returns the sets of keys that must be restored together. A prefix that matches one key selects its whole set. */
-  #selectedTies({ kind, commands, items }: Change): string[][] {
-    if (kind !== 'transaction' || this.#options.splitTransactions) return [];
+  #selectedTies(change: Change): string[][] {
+    const { kind, commands, items } = change;
+    if (kind !== 'transaction' || this.#options.splitTransactions || isRenewal(change)) return [];
     const groups = groupsOfBatch(commands);
     if (groups === null && mayBeUnmarkedBatch(commands)) this.#noteDoubtfulKeys([...items]);
     const matching = new Set([...items].filter((item) => selectsKey(this.#selection, item)).map(({ key }) => key));
@@ -157,14 +159,18 @@ export function isAtTarget(item: ItemState | null, target: Target | null, values
 }
 
 /**
- * Whether a conditional `touch` postponed an expiration, which is how locks, holds and login sessions are renewed.
- * Reverting it would end an item that its owner still relies on.
+ * Whether conditional `touch`es postponed an expiration, which is how locks, holds and login sessions are renewed.
+ * Reverting them would end items that their owners still rely on. A client renews many unrelated items in one
+ * transaction (client/renewals.ts), which also brings back a TTL that someone else has raised.
  */
 function isRenewal({ commands, items }: Change): boolean {
-  const [check, touch] = commands;
-  if (commands.length !== 2 || check?.op !== Op.check || touch?.op !== Op.touch || check.key !== touch.key)
-    return false;
-  return [...items].every((item) => isTouch(item) && item.after.expiresAtMs > item.before.expiresAtMs);
+  const isPaired = commands.every(({ op, key }, i) =>
+    i % 2 === 0 ? op === Op.check && key === commands[i + 1]?.key : op === Op.touch,
+  );
+  if (commands.length === 0 || !isPaired) return false;
+  const changed = [...items];
+  if (!changed.every(isTouch)) return false;
+  return changed.length === 0 || changed.some(({ before, after }) => after.expiresAtMs > before.expiresAtMs);
 }
 
 /** Merges the groups of two keys, and returns the first key. Moving the smaller group takes O(n log n) in total. */

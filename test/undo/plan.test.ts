@@ -146,6 +146,64 @@ describe('planUndo', () => {
     expect(valuesOf(history)).toEqual({});
   });
 
+  describe('with a renewal that several ephemeral keys share', () => {
+    const HELD = ['config:held', 'workers:1', 'workers:2'];
+
+    /** Holds the keys and overwrites `config:a`. The first renewal is the only change that keeps the keys alive. */
+    function holdAndRenew(beforeRenewal: readonly Command[] = []) {
+      const history = new RecordedHistory();
+      history.write(set('config:a', 'good'), ...HELD.map((key) => set(key, 'held', 3)), ...beforeRenewal);
+      const casValues = () => HELD.map((key) => history.machine.get(key)?.cas);
+      const held = casValues();
+      history.advance(2000);
+      history.write(set('config:a', 'bad'));
+      const pairs = HELD.flatMap((key, i) => [
+        { op: Op.check, key, arg: BigInt(held[i] ?? 0) },
+        { op: Op.touch, key, exptime: 3 },
+      ]);
+      const renewalId = `${history.write(transactionOf(pairs))}.0`;
+      history.advance(2000);
+      return { history, renewalId, held, casValues };
+    }
+
+    it.each([undefined, 'config:'])('reverts only the mistake (prefix: %s)', async (prefix) => {
+      const { history, held, casValues } = holdAndRenew();
+      expect(await undoIn(history, { prefix, sinceMs: START_MS + 1 })).toMatchObject({ changes: 1, conflicts: [] });
+      expect(valuesOf(history)['config:a']).toBe('good');
+      expect(casValues()).toEqual(held);
+    });
+
+    it('keeps all of them, although it shortens a TTL that someone had raised', async () => {
+      const { history, held, casValues } = holdAndRenew([{ op: Op.touch, key: 'workers:1', exptime: 3600 }]);
+      await undoIn(history, { sinceMs: START_MS + 1 });
+      expect(casValues()).toEqual(held);
+    });
+
+    it('stays within the prefix, even if the renewal is forced or named', async () => {
+      const forced = holdAndRenew();
+      await undoIn(forced.history, { prefix: 'config:', sinceMs: START_MS + 1 }, { force: true });
+      expect(valuesOf(forced.history)).toEqual({ 'config:a': 'good', 'workers:1': 'held', 'workers:2': 'held' });
+      const named = holdAndRenew();
+      await undoIn(named.history, { prefix: 'config:', ids: [named.renewalId] });
+      expect(valuesOf(named.history)).toEqual({ 'config:a': 'bad', 'workers:1': 'held', 'workers:2': 'held' });
+    });
+  });
+
+  it.each([
+    ['only shortens TTLs', { op: Op.touch, key: 'b', exptime: 10 }, 10],
+    ['also removes an item', { op: Op.touch, key: 'b', exptime: -1 }, 600],
+    ['also stores a value', set('b', 'bad'), 600],
+  ])('reverts a transaction of conditional writes that %s', async (_, second, firstTtl) => {
+    const history = new RecordedHistory();
+    history.write(set('a', 'good', 60), set('b', 'good', 60));
+    const check = (key: string) => ({ op: Op.check, key, arg: BigInt(history.machine.get(key)?.cas ?? 0) });
+    const sinceMs = ++history.timeMs;
+    history.write(transactionOf([check('a'), { op: Op.touch, key: 'a', exptime: firstTtl }, check('b'), second]));
+    await undoIn(history, { prefix: 'a', sinceMs });
+    for (const key of ['a', 'b'])
+      expect(history.machine.get(key)).toMatchObject({ value: 'good', expiresAtMs: START_MS + 60_000 });
+  });
+
   it('includes a repeated write in the span, so that selecting the span finds no conflict', async () => {
     const history = new RecordedHistory();
     history.write(set('a', 'bad'));

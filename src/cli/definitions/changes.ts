@@ -16,6 +16,7 @@ export function addChangesCommand(program: Command): void {
   $ raftkv changes --since 1h
   $ raftkv changes config:theme --values
   $ raftkv changes --user deploy --since 14:02 --until 14:05
+  $ raftkv changes --since 1h | grep -v '  touch '      without renewals
 
 ${SELECTION_NOTES}`)
     .action(lazyAction(async () => (await import('../commands/changes.ts')).changesCommand));
