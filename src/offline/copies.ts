@@ -1,70 +1,75 @@
 import { join } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
-import { readBatchHeader } from '../kv/operations/batch.ts';
-import { ENTRY_HEADER_BYTES, readEntry } from '../raft/state/entry.ts';
+import { readEntry } from '../raft/state/entry.ts';
+import { type ClusterId, NO_CLUSTER } from '../raft/state/types.ts';
+import { listDamagedFolders } from '../storage/damaged.ts';
 import type { Disk } from '../storage/disk/disk.ts';
-import { DAMAGED_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
+import { WAL_DIRECTORY } from '../storage/meta.ts';
 import { closeSegment } from '../storage/segments/files.ts';
 import { SECTOR_BYTES } from '../storage/segments/format.ts';
 import { recoverLog } from '../storage/wal/recover-log.ts';
-import type { LogBase, RecoverySink } from '../storage/wal/types.ts';
-import { findClusterName } from './examination.ts';
-import { loadNewestSnapshot, readMetaIfIntact } from './recovery.ts';
+import { type DataEnd, DataEndTracker } from './data-end.ts';
+import { type Examination, findClusterName } from './examination.ts';
+import { loadNewestSnapshot } from './recovery.ts';
 
 /**
  * Compares the copies of the data in a node's directory. A node that starts without an intact `meta` moves its log and
  * snapshots to `damaged/<time>/`, and waits for a leader to send new ones. If none does, they may be the last copy.
+ * They also stay there when the node joins another cluster, such as a restored one.
  */
 
-/** The last entry that a recovery from `directory` would apply. */
-export interface DataCopy extends LogBase {
+export interface DataCopy extends DataEnd {
   readonly directory: string;
-  /** The cluster time of the latest write. */
-  readonly timeMs: number;
+}
+
+export interface NodeCopies {
+  /** The most recent data of the cluster that the node last belonged to, or null if it has none. */
+  readonly latest: DataCopy | null;
+  /** What the node set aside in earlier clusters, most recent last. */
+  readonly ofOtherClusters: readonly DataCopy[];
 }
 
 /**
- * Returns the most recent copy that a node set aside, or null if the node's current files are at least as recent.
  * @param disk a read-only disk
+ * @param examination that of `directory`
  * @throws RaftkvError FORMAT_UNSUPPORTED; I/O errors
  */
-export async function findNewerSetAsideCopy(disk: Disk, directory: string): Promise<DataCopy | null> {
-  const meta = await readMetaIfIntact(disk, directory);
+export async function surveyNode(disk: Disk, directory: string, { meta, end }: Examination): Promise<NodeCopies> {
   // A node regains its vote only after it has received all data.
-  if (meta?.lifecycle === 'normal') return null;
-  const damaged = join(directory, DAMAGED_DIRECTORY);
-  const names = (await disk.list(damaged)).filter((name) => FOLDER_NAME_PATTERN.test(name));
-  if (names.length === 0) return null;
-  let newest: DataCopy | null = null;
-  for (const each of [...names.sort().map((name) => join(damaged, name)), directory]) {
-    const copy = await surveyCopy(disk, each, meta?.clusterName);
-    if (copy !== null && (newest === null || compareCopies(copy, newest) >= 0)) newest = copy;
-  }
-  return newest?.directory === directory ? null : newest;
+  const isComplete = meta?.lifecycle === 'normal' && end !== null;
+  const found: DataCopy[] = [];
+  for (const folder of isComplete ? [] : await listDamagedFolders(disk, directory))
+    found.push(await surveyCopy(disk, folder, meta?.clusterName));
+  const current = end === null ? await surveyCopy(disk, directory, meta?.clusterName) : { ...end, directory };
+  found.push({ ...current, clusterId: meta?.clusterId || current.clusterId });
+  const clusterId = found.findLast((copy) => copy.clusterId !== NO_CLUSTER)?.clusterId ?? NO_CLUSTER;
+  const copies = found.filter(({ index }) => index > 0).sort(compareCopies);
+  const isOwn = (copy: DataCopy) => mayBelongTo(clusterId, copy, copies);
+  return { latest: copies.findLast(isOwn) ?? null, ofOtherClusters: copies.filter((copy) => !isOwn(copy)) };
 }
 
-/** Leaves out files that an operator or a file manager has put there. */
-const FOLDER_NAME_PATTERN = /^\d{4}-\d\d-\d\dT[\d.-]+Z$/;
+/** A copy without a cluster id is a log that starts at entry 1, which a restored cluster never has. */
+function mayBelongTo(clusterId: ClusterId, copy: DataCopy, copies: readonly DataCopy[]): boolean {
+  if (copy.clusterId !== NO_CLUSTER) return copy.clusterId === clusterId;
+  return !copies.some((other) => other.clusterId === clusterId && other.isRestored);
+}
 
 /**
- * Time comes first, because a copy may be left from an earlier cluster, whose terms and indexes say nothing about this
- * one. Within one cluster, time never goes backward along the log.
+ * Time comes first, because a copy without a cluster id may still be from an earlier cluster, whose terms and indexes
+ * say nothing about this one. Within one cluster, time never goes backward along the log.
  */
 function compareCopies(a: DataCopy, b: DataCopy): number {
   return a.timeMs - b.timeMs || a.term - b.term || a.index - b.index;
 }
 
 /**
- * Finds where the intact data in `directory` ends, even if its log is corrupt. Returns null if there is none.
- * @param disk a read-only disk
+ * Finds where the intact data in `directory` ends, even if its log is corrupt.
  * @param knownName the cluster's name; by default, the one in the files
  */
-export async function surveyCopy(disk: Disk, directory: string, knownName?: string): Promise<DataCopy | null> {
-  const clusterName = knownName ?? (await findClusterName(disk, directory));
-  if (clusterName === null) return null;
-  const { state, snapshotBase } = await loadNewestSnapshot(disk, directory, clusterName);
-  const end = new LogEnd(snapshotBase, state.timeMs);
+async function surveyCopy(disk: Disk, directory: string, knownName?: string): Promise<DataCopy> {
+  const clusterName = knownName ?? (await findClusterName(disk, directory)) ?? '';
+  const tracker = new DataEndTracker((await loadNewestSnapshot(disk, directory, clusterName)).end);
   try {
     const { log } = await recoverLog({
       disk,
@@ -75,36 +80,17 @@ export async function surveyCopy(disk: Disk, directory: string, knownName?: stri
       random: () => 0,
       segmentBytes: SECTOR_BYTES,
       logger: silentLogger,
-      newSink: async () => end,
+      newSink: async () => ({
+        snapshotBase: tracker.snapshot,
+        onEntry: (_index, bytes) => void tracker.add(readEntry(bytes, 0)),
+        onLogReset: () => tracker.reset(),
+        onHardState() {},
+      }),
     });
     for (const segment of log === null ? [] : [log.active, ...log.spares]) await closeSegment(segment);
   } catch (error) {
-    // The sink has received the entries that precede the corruption.
+    // The tracker has received the entries that precede the corruption.
     if (!(error instanceof RaftkvError) || error.code === 'FORMAT_UNSUPPORTED') throw error;
   }
-  return end.last.index === 0 ? null : { directory, ...end.last, timeMs: end.timeMs };
-}
-
-/** Tracks the last entry that follows the snapshot without a gap. */
-class LogEnd implements RecoverySink {
-  readonly snapshotBase: LogBase;
-  last: LogBase;
-  timeMs: number;
-
-  constructor(snapshotBase: LogBase, timeMs: number) {
-    this.snapshotBase = snapshotBase;
-    this.last = snapshotBase;
-    this.timeMs = timeMs;
-  }
-
-  onEntry(index: number, bytes: Buffer): void {
-    if (index <= this.snapshotBase.index || index > this.last.index + 1) return;
-    const { term, kind } = readEntry(bytes, 0);
-    this.last = { index, term };
-    if (kind === 'data') this.timeMs = Math.max(this.timeMs, readBatchHeader(bytes, ENTRY_HEADER_BYTES).timeMs);
-  }
-
-  onLogReset(): void {}
-
-  onHardState(): void {}
+  return { ...tracker.end, directory };
 }

@@ -16,6 +16,7 @@ import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead } from '../st
 import { readEntries } from '../storage/wal/entries.ts';
 import { type RecoverLogOptions, recoverLog } from '../storage/wal/recover-log.ts';
 import type { LogBase, RecoveryReport, RecoverySink } from '../storage/wal/types.ts';
+import { type DataEnd, DataEndTracker, endOfSnapshot, NO_DATA } from './data-end.ts';
 
 /**
  * Inspects and verifies a stopped node's data directory, trusting nothing in it until it has been checked:
@@ -43,6 +44,8 @@ export interface Examination {
   readonly snapshots: readonly StoredSnapshot[];
   /** Null if the log is missing or corrupt. */
   readonly log: OfflineLog | null;
+  /** Where the data ends; null if `log` is. */
+  readonly end: DataEnd | null;
 }
 
 export interface ExamineOptions {
@@ -86,18 +89,21 @@ export async function examineNode({
   const meta = await runCheck(join(directory, META_FILE_NAME), () => readRequiredMeta(disk, directory));
 
   const snapshots: StoredSnapshot[] = [];
+  let snapshotBase = NO_DATA;
   for (const path of await snapshotPaths(disk, directory)) {
-    const snapshot = await runCheck(path, () => readSnapshot(disk, path, clusterName, headsOnly));
-    if (snapshot !== null) snapshots.push(snapshot);
+    const read = await runCheck(path, () => readSnapshot(disk, path, clusterName, headsOnly));
+    if (read === null) continue;
+    snapshots.push(read.snapshot);
+    snapshotBase = read.end;
   }
-  const newest = snapshots.at(-1);
+  const tracker = new DataEndTracker(snapshotBase);
   const checks = createEntryChecks();
   const log = await runCheck(join(directory, WAL_DIRECTORY), async () => {
     const read = await readOfflineLog({
       disk,
       directory,
       clusterName,
-      snapshotBase: { index: newest?.index ?? 0, term: newest?.term ?? 0 },
+      snapshotBase,
       mustExist: meta?.logCreated ?? true,
       writer: meta?.writer,
       onDamage: null,
@@ -105,13 +111,14 @@ export async function examineNode({
       segmentBytes: SECTOR_BYTES,
       onEntry(entry) {
         checks.checkEntry(entry);
+        tracker.add(entry);
         onEntry?.(entry);
       },
     });
     checks.checkCommitIndex(read);
     return read;
   });
-  return { findings, meta, snapshots, log };
+  return { findings, meta, snapshots, log, end: log && tracker.end };
 }
 
 /** The snapshot files of a node, oldest first. */
@@ -125,7 +132,7 @@ async function readSnapshot(
   path: string,
   clusterName: string,
   headsOnly: boolean,
-): Promise<StoredSnapshot> {
+): Promise<{ readonly snapshot: StoredSnapshot; readonly end: DataEnd }> {
   const loader = new SnapshotLoader();
   const head = headsOnly
     ? await readSnapshotHead(disk, path)
@@ -134,7 +141,8 @@ async function readSnapshot(
   if (head.clusterName !== clusterName) {
     throw wrongClusterError(path, head.clusterName, clusterName);
   }
-  return { ...head, path, items: headsOnly ? null : loader.finish().items };
+  const state = headsOnly ? null : loader.finish();
+  return { snapshot: { ...head, path, items: state?.items ?? null }, end: endOfSnapshot(head, state?.timeMs ?? 0) };
 }
 
 /** Creates the log consistency checks that go beyond checksums: digests, terms, payloads and the commit index. */

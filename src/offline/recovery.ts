@@ -5,8 +5,8 @@ import { applyEntry } from '../replica/applying/apply-entry.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import type { MetaContent } from '../storage/meta.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';
-import type { LogBase } from '../storage/wal/types.ts';
 import type { BootstrapTarget, InitialState } from './bootstrap.ts';
+import { type DataEnd, DataEndTracker, endOfSnapshot, NO_DATA } from './data-end.ts';
 import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.ts';
 
 /**
@@ -29,10 +29,8 @@ export async function recoverState(
 ): Promise<InitialState> {
   const { disk, directory, clusterName, walSegmentBytes, random } = node;
   const meta = await readMetaIfIntact(readOnlyView, directory);
-  const { state, snapshotBase } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
-  let last = snapshotBase;
-  /** The log has a different term at the snapshot's index, so none of its later entries may be applied. */
-  let conflictsWithSnapshot = false;
+  const { state, end: snapshotBase } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
+  const tracker = new DataEndTracker(snapshotBase);
   const log = await readOfflineLog({
     disk,
     directory,
@@ -44,14 +42,10 @@ export async function recoverState(
     onDamage: async () => quarantineDirectory,
     segmentBytes: walSegmentBytes,
     onEntry(entry) {
-      const { index, term } = entry;
-      if (index === snapshotBase.index && term !== snapshotBase.term) conflictsWithSnapshot = true;
-      if (conflictsWithSnapshot || index !== last.index + 1) return;
-      applyEntry(state, entry);
-      last = { index, term };
+      if (tracker.add(entry)) applyEntry(state, entry);
     },
   });
-  const { index, term } = last;
+  const { index, term } = tracker.end;
   if (index === 0) throw noUsableDataError(directory);
   // The node may already have voted in the highest term that it has seen.
   const currentTerm = Math.max(term, log?.hardState?.term ?? 0) + 1;
@@ -80,16 +74,17 @@ export async function loadNewestSnapshot(
   disk: Disk,
   directory: string,
   clusterName: string,
-): Promise<{ readonly state: StateMachine; readonly snapshotBase: LogBase }> {
+): Promise<{ readonly state: StateMachine; readonly end: DataEnd }> {
   for (const path of (await snapshotPaths(disk, directory)).reverse()) {
     const loader = new SnapshotLoader();
     try {
       const head = await readSnapshotFile(disk, path, (chunk) => loader.push(chunk));
-      if (head.clusterName === clusterName)
-        return { state: loader.finish(), snapshotBase: { index: head.index, term: head.term } };
+      if (head.clusterName !== clusterName) continue;
+      const state = loader.finish();
+      return { state, end: endOfSnapshot(head, state.timeMs) };
     } catch (error) {
       if (!(error instanceof RaftkvError && error.code === 'SNAPSHOT_DAMAGED')) throw error;
     }
   }
-  return { state: new StateMachine(), snapshotBase: { index: 0, term: 0 } };
+  return { state: new StateMachine(), end: NO_DATA };
 }

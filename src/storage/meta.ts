@@ -28,7 +28,6 @@ export const META_VERSIONS: FormatVersions = { oldest: 3, newest: 3 };
 export const META_FILE_NAME = 'meta';
 export const WAL_DIRECTORY = 'wal';
 export const SNAPSHOTS_DIRECTORY = 'snapshots';
-export const DAMAGED_DIRECTORY = 'damaged';
 /** Far larger than any real `meta` file. Avoids reading an unrelated large file into memory. */
 const META_BYTES_MAX = 64 * 1024;
 

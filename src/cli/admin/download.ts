@@ -73,7 +73,8 @@ export interface BackupSource {
   readonly access: OperatorAccess;
   /** The nodes to try, in order. */
   readonly nodes: readonly AdminAddress[];
-  readonly path: string;
+  /** Whether a node may send its own state without confirming it with a majority. */
+  readonly isStale: boolean;
 }
 
 /**
@@ -82,9 +83,10 @@ export interface BackupSource {
  * another node would not help
  */
 export async function downloadWithFailover<T>(
-  { access, nodes, path }: BackupSource,
+  { access, nodes, isStale }: BackupSource,
   consume: (chunks: AsyncIterable<Buffer>, node: AdminAddress) => Promise<T>,
 ): Promise<{ readonly node: AdminAddress; readonly result: T }> {
+  const path = isStale ? '/snapshot?stale' : '/snapshot';
   const failed: FailedNode[] = [];
   for (const node of nodes) {
     try {
@@ -95,10 +97,10 @@ export async function downloadWithFailover<T>(
     }
   }
   if (failed.some(({ failure }) => failure instanceof InterruptedDownloadError)) throw incompleteBackupError(failed);
-  throw allFailedError(failed, [
-    'no node could send a snapshot',
-    'Run `raftkv status` to see which nodes are up and ready. If the majority is lost, use --stale to back up the data of a single node.',
-  ]);
+  const remedy = isStale
+    ? 'Run `raftkv status` to see which nodes are up. If they have lost their data, it lists the steps of a recovery.'
+    : 'Run `raftkv status` to see which nodes are up and ready. If the majority is lost, use --stale to back up the data of a single node.';
+  throw allFailedError(failed, ['no node could send a snapshot', remedy]);
 }
 
 export function incompleteBackupError(failed: readonly FailedNode[]): RaftkvError {

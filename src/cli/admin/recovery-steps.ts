@@ -3,6 +3,8 @@ import { printable } from '../../base/printable.ts';
 import { shellQuote } from '../../base/shell.ts';
 import { nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
+import { type RecoveryStep, recoverySteps } from '../../replica/health/recovery-steps.ts';
+import { fitLine } from '../terminal/fit.ts';
 import type { NodeReport } from './node-status.ts';
 
 interface ClusterState {
@@ -12,23 +14,29 @@ interface ClusterState {
   readonly leader: number;
 }
 
-/** Returns the steps of a recovery if voters have lost data and no majority is intact, and otherwise ''. */
-export function describeRecoverySteps(config: Config, { reports, voters, leader }: ClusterState): string {
+export interface RecoveryAdvice {
+  /** The voters that have no intact data. */
+  readonly nodes: readonly number[];
+  readonly steps: readonly RecoveryStep[];
+}
+
+/** Returns null unless voters have lost data and no majority is intact. */
+export function findRecoveryAdvice(config: Config, { reports, voters, leader }: ClusterState): RecoveryAdvice | null {
   const replicas = reports.flatMap(({ node, response }) => (voters.includes(node.id) && response?.replica) || []);
   const lost = replicas.filter(({ lifecycle }) => lifecycle !== 'normal').map(({ nodeId }) => nodeId);
   // The nodes of a new cluster have no data either.
   const hasRun = replicas.some(({ lifecycle, term }) => lifecycle === 'recovering' || term > 0);
   const hasIntactMajority = (replicas.length - lost.length) * 2 > voters.length;
-  if (leader !== 0 || lost.length === 0 || !hasRun || hasIntactMajority) return '';
-  const verify = voters.map((id) => `     raftkv log verify ${printable(shellQuote(nodeDirectory(config, id)))}`);
-  return `
-${capitalize(nodesText(lost))} lost data, and only a leader can repair that.
-Keep all data directories, including damaged/: they may hold the last copy.
-Start any node that is down. If there is still no leader:
-1. Stop all nodes.
-2. On each node's machine, see where its data ends:
-${verify.join('\n')}
-3. Recover from the node with the highest term, then the highest entry:
-     raftkv recover --force-new-cluster --id ID
-`;
+  if (leader !== 0 || lost.length === 0 || !hasRun || hasIntactMajority) return null;
+  const verify = voters.map((id) => `raftkv log verify ${printable(shellQuote(nodeDirectory(config, id)))}`);
+  return { nodes: lost, steps: recoverySteps(verify) };
+}
+
+/** Commands are never wrapped, so that they can be copied. */
+export function describeRecoveryAdvice({ nodes, steps }: RecoveryAdvice, width: number): string {
+  const lines = steps.flatMap(({ text, commands }, i) => [
+    fitLine(`${i + 1}. ${text}`, width, 3),
+    ...commands.map((command) => `     ${command}`),
+  ]);
+  return `\n${capitalize(nodesText(nodes))} lost data, and only a leader can repair that.\n${lines.join('\n')}\n`;
 }

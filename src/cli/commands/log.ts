@@ -11,14 +11,15 @@ import {
 } from '../../kv/operations/batch.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { Op } from '../../kv/operations/operations.ts';
-import { type DataCopy, findNewerSetAsideCopy, surveyCopy } from '../../offline/copies.ts';
+import { type NodeCopies, surveyNode } from '../../offline/copies.ts';
 import { readOnlyDisk, withNodeStopped } from '../../offline/directory.ts';
 import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
+import { DAMAGED_DIRECTORY } from '../../storage/damaged.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { DAMAGED_DIRECTORY } from '../../storage/meta.ts';
+import { copyAsJson, describeOtherCluster, describeUnconfirmedCluster } from '../files/data-copies.ts';
 import { waitForReader } from '../terminal/backpressure.ts';
 import {
   EXIT_FAILURE,
@@ -169,21 +170,26 @@ function summarizeCommands(bytes: Buffer): CommandSummary[] {
 
 /** Verifies every file and returns the exit code: success if all are intact. @throws RaftkvError see `examineNode` */
 export async function logVerifyCommand(directory: string, { json }: { readonly json: boolean }): Promise<number> {
-  const { examination, latest } = await withNodeStopped(directory, () =>
-    readWithProgress(directory, async (disk) => {
+  const report = await withNodeStopped(directory, () =>
+    readWithProgress(directory, async (disk): Promise<VerifyReport> => {
       const examination = await examineNode({ disk, directory });
-      if (json) return { examination, latest: null };
-      const setAside = await findNewerSetAsideCopy(disk, directory);
-      // An intact log already shows where the data ends.
-      return { examination, latest: setAside ?? (examination.log === null ? await surveyCopy(disk, directory) : null) };
+      const damaged = join(directory, DAMAGED_DIRECTORY);
+      const damagedDirectory = existsSync(damaged) ? damaged : null;
+      return { directory, damagedDirectory, ...examination, ...(await surveyNode(disk, directory, examination)) };
     }),
   );
-  print(json ? describeAsJson(directory, examination) : describeExamination(directory, examination, latest));
-  return examination.findings.some(({ fault }) => fault !== null) ? EXIT_FAILURE : EXIT_OK;
+  print(json ? describeAsJson(report) : describeAsText(report));
+  return report.findings.some(({ fault }) => fault !== null) ? EXIT_FAILURE : EXIT_OK;
 }
 
-function describeExamination(directory: string, examination: Examination, latest: DataCopy | null): string {
-  const { findings, meta, snapshots, log } = examination;
+interface VerifyReport extends Examination, NodeCopies {
+  readonly directory: string;
+  /** Null if the node has never set files aside. */
+  readonly damagedDirectory: string | null;
+}
+
+function describeAsText(report: VerifyReport): string {
+  const { findings, meta, snapshots, log } = report;
   const lines: string[] = [];
   if (meta !== null) {
     const lifecycle = meta.lifecycle === 'normal' ? 'normal' : `${meta.lifecycle}, without a vote`;
@@ -210,30 +216,44 @@ function describeExamination(directory: string, examination: Examination, latest
   }
   const faults = findings.flatMap(({ fault }) => (fault === null ? [] : [fault]));
   for (const { code, message } of faults) lines.push(`DAMAGED    ${message} (${code})`);
-  const damagedDirectory = join(directory, DAMAGED_DIRECTORY);
-  if (latest !== null)
-    lines.push(`note       the node's intact data ends with entry ${latest.index} of term ${latest.term}`);
-  const isSetAside = latest !== null && latest.directory !== directory;
-  if (isSetAside)
-    lines.push(`note       that data is in ${latest.directory}; keep it, because \`raftkv recover\` needs it`);
-  else if (existsSync(damagedDirectory))
-    lines.push(`note       files that the node set aside are in ${damagedDirectory}`);
-  const intact = isSetAside
-    ? "The current files are intact, but lack the node's latest data. Compare nodes by the entry and term in the note."
-    : 'All files are intact.';
-  const verdict =
-    faults.length === 0
-      ? intact
-      : 'Nothing was changed. If a majority of the nodes is intact, this node repairs itself when it starts. Otherwise, `raftkv recover` continues with the ' +
-        'remaining data. See docs/guides/troubleshooting.md, "A disk was lost or corrupted".';
-  return `${lines.join('\n')}\n\n${verdict}\n`;
+  for (const note of notesOf(report)) lines.push(`note       ${note}`);
+  return `${lines.join('\n')}\n\n${verdictOf(report)}\n`;
 }
 
-function describeAsJson(directory: string, { findings, meta, snapshots, log }: Examination): string {
+function notesOf({ directory, damagedDirectory, meta, log, latest, ofOtherClusters }: VerifyReport): string[] {
+  const notes: string[] = [];
+  const isSetAside = latest !== null && latest.directory !== directory;
+  if (latest !== null) {
+    if (isSetAside || meta === null || latest.index !== log?.lastIndex || latest.term !== log.lastTerm)
+      notes.push(`the node's intact data ends with entry ${latest.index} of term ${latest.term}`);
+    if (isSetAside) notes.push(`that data is in ${latest.directory}; keep it, because \`raftkv recover\` needs it`);
+    notes.push(...describeUnconfirmedCluster(latest, meta));
+  }
+  if (!isSetAside && damagedDirectory !== null) notes.push(`files that the node set aside are in ${damagedDirectory}`);
+  return [...notes, ...ofOtherClusters.map((copy) => `${describeOtherCluster(copy)}, which does not count here`)];
+}
+
+function verdictOf({ directory, findings, latest, ofOtherClusters }: VerifyReport): string {
+  if (findings.some(({ fault }) => fault !== null)) {
+    return (
+      'Nothing was changed. If a majority of the nodes is intact, this node repairs itself when it starts. Otherwise, `raftkv recover` continues with the ' +
+      'remaining data. See docs/guides/troubleshooting.md, "A disk was lost or corrupted".'
+    );
+  }
+  if (latest !== null && latest.directory !== directory)
+    return "The current files are intact, but lack the node's latest data. Compare nodes by the entry and term in the note.";
+  if (latest === null && ofOtherClusters.length > 0)
+    return 'The current files are intact, but the node has no data of its cluster. Prefer any node that has some.';
+  return 'All files are intact.';
+}
+
+function describeAsJson(report: VerifyReport): string {
+  const { directory, damagedDirectory, findings, meta, snapshots, log, latest, ofOtherClusters } = report;
   const parts = findings.map(({ path, fault }) =>
     fault === null ? { path, ok: true } : { path, ok: false, code: fault.code, error: fault.message },
   );
   const shown = snapshots.map(({ configuration: _, ...snapshot }) => snapshot);
   const ok = parts.every((part) => part.ok);
-  return jsonText({ directory, ok, parts, meta, snapshots: shown, log });
+  const copies = { latest: latest && copyAsJson(latest), otherClusters: ofOtherClusters.map(copyAsJson) };
+  return jsonText({ directory, ok, parts, meta, snapshots: shown, log, ...copies, damagedDirectory });
 }

@@ -4,14 +4,17 @@ import { RaftkvError } from '../../base/errors.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { bootstrapCluster } from '../../offline/bootstrap.ts';
-import { findNewerSetAsideCopy, surveyCopy } from '../../offline/copies.ts';
+import { type DataCopy, surveyNode } from '../../offline/copies.ts';
+import { NO_DATA } from '../../offline/data-end.ts';
 import { completeReplacement, replaceData, withLockedDirectory } from '../../offline/directory.ts';
-import { examineNode } from '../../offline/examination.ts';
+import { type Examination, examineNode } from '../../offline/examination.ts';
 import { noUsableDataError, readMetaIfIntact, recoverState } from '../../offline/recovery.ts';
+import { damagedFolderAt } from '../../storage/damaged.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { checkOwnership, DAMAGED_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
+import { checkOwnership, WAL_DIRECTORY } from '../../storage/meta.ts';
 import { findInterruptedRepairSegment } from '../../storage/segments/files.ts';
 import { bootstrapSettings } from '../files/bootstrap-settings.ts';
+import { describeOtherCluster, describeUnconfirmedCluster } from '../files/data-copies.ts';
 import { type CommonOptions, requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { promptForLine } from '../terminal/prompt.ts';
@@ -55,37 +58,66 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   await withLockedDirectory(directory, async (disk) => {
     await completeReplacement(disk, directory);
     const source = await readWithProgress(directory, (view) => chooseSource(config, id, view));
-    print(await describeRecoveryPlan(config, id, source));
+    print(describeRecoveryPlan(config, id, source));
     if (!options.yes) await promptForConfirmation();
-    await recover(config, id, source, disk);
+    await recover(config, id, source.copy.directory, disk);
   });
 }
 
-/** Returns the directory that has the node's most recent data. */
-async function chooseSource(config: Config, id: number, view: Disk): Promise<string> {
+interface Source {
+  readonly copy: DataCopy;
+  /** That of the copy. */
+  readonly examination: Examination;
+  /** What the operator must know about the cluster that the copy belongs to. */
+  readonly notes: readonly string[];
+}
+
+/**
+ * Finds the node's most recent data. That of an earlier cluster is the last resort.
+ * @throws RaftkvError BACKUP_INVALID if there is none. The repair would otherwise move away a log that lacks only its
+ * snapshot, and recover nothing.
+ */
+async function chooseSource(config: Config, id: number, view: Disk): Promise<Source> {
   const directory = nodeDirectory(config, id);
   const meta = await readMetaIfIntact(view, directory);
   if (meta !== null) checkOwnership(meta, directory, config.cluster, id, 'Check --config and --id.');
-  return (await findNewerSetAsideCopy(view, directory))?.directory ?? directory;
+  const current = await examineNode({ disk: view, directory });
+  const { latest, ofOtherClusters } = await surveyNode(view, directory, current);
+  // A log cannot be read until its interrupted repair is completed.
+  const isBeingRepaired = findInterruptedRepairSegment(await view.list(join(directory, WAL_DIRECTORY))) !== null;
+  const copy = latest ?? (isBeingRepaired ? { ...NO_DATA, directory } : ofOtherClusters.at(-1));
+  if (copy === undefined) throw noUsableDataError(directory);
+  const notes = [
+    ...(latest === null ? [] : describeUnconfirmedCluster(latest, meta)),
+    ...ofOtherClusters.map((other) =>
+      other === copy
+        ? `WARNING: ${describeOtherCluster(other)}. It is used because the node has no data of its current cluster`
+        : `${describeOtherCluster(other)}, which is not used`,
+    ),
+  ];
+  const isSetAside = copy.directory !== directory;
+  return {
+    copy,
+    notes,
+    examination: isSetAside ? await examineNode({ disk: view, directory: copy.directory }) : current,
+  };
 }
 
-async function describeRecoveryPlan(config: Config, id: number, source: string): Promise<string> {
-  const { meta, snapshots, log, findings } = await readWithProgress(source, (disk) =>
-    examineNode({ disk, directory: source }),
-  );
-  const lines = [`Node ${id} of cluster ${config.cluster}, in ${source}:`];
-  const newest = snapshots.at(-1);
-  const { lastIndex, lastTerm } = log ?? (await readWithProgress(source, (disk) => findIntactEnd(disk, source)));
-  const committed = Math.max(log?.hardState?.commitIndex ?? 0, newest?.index ?? 0);
-  lines.push(
-    `  the log ends with entry ${lastIndex} of term ${lastTerm}; entries up to ${committed} are known to be committed`,
-  );
+function describeRecoveryPlan(config: Config, id: number, { copy, examination, notes }: Source): string {
+  const { meta, snapshots, log, findings } = examination;
+  const committed = Math.max(log?.hardState?.commitIndex ?? 0, snapshots.at(-1)?.index ?? 0);
+  const lines = [
+    `Node ${id} of cluster ${config.cluster}, in ${copy.directory}:`,
+    `  the log ends with entry ${copy.index} of term ${copy.term}; entries up to ${committed} are known to be committed`,
+  ];
   for (const { fault } of findings) if (fault !== null) lines.push(`  problem: ${fault.message}`);
   if (meta !== null && meta.lifecycle !== 'normal') {
     lines.push('  the node had lost data and was recovering: another node is probably more up to date');
   }
   lines.push(
+    ...notes.map((note) => `  ${note}`),
     '',
+    'If a majority of the nodes still has its disks, start those nodes with them instead: that loses nothing.',
     'This creates a new cluster from this node alone. Writes that reached only other nodes will be lost,',
     'even if they were acknowledged. Writes that were never acknowledged may appear. First compare the nodes with',
     '`raftkv log verify`: choose the one whose last entry has the highest term, breaking ties by the highest index.',
@@ -93,19 +125,6 @@ async function describeRecoveryPlan(config: Config, id: number, source: string):
     '',
   );
   return `${lines.join('\n')}\n`;
-}
-
-/**
- * Returns where the data of a directory without an intact log ends.
- * @throws RaftkvError BACKUP_INVALID if there is none. The repair would otherwise move away a log that lacks only its
- * snapshot, and recover nothing.
- */
-async function findIntactEnd(view: Disk, source: string): Promise<{ lastIndex: number; lastTerm: number }> {
-  const end = await surveyCopy(view, source);
-  // A log cannot be read until its interrupted repair is completed.
-  if (end === null && findInterruptedRepairSegment(await view.list(join(source, WAL_DIRECTORY))) === null)
-    throw noUsableDataError(source);
-  return { lastIndex: end?.index ?? 0, lastTerm: end?.term ?? 0 };
 }
 
 async function promptForConfirmation(): Promise<void> {
@@ -118,7 +137,7 @@ async function promptForConfirmation(): Promise<void> {
 async function recover(config: Config, id: number, source: string, disk: Disk): Promise<void> {
   const directory = nodeDirectory(config, id);
   const node = bootstrapSettings(config, id, disk);
-  const damagedDirectory = join(directory, DAMAGED_DIRECTORY, new Date().toISOString().replaceAll(':', '-'));
+  const damagedDirectory = damagedFolderAt(directory, Date.now());
   const beginning = await readWithProgress(source, (view) =>
     recoverState({ ...node, directory: source }, view, damagedDirectory),
   );

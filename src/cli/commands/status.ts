@@ -19,7 +19,7 @@ import {
   type NodeReport,
   requireStatusAccess,
 } from '../admin/node-status.ts';
-import { describeRecoverySteps } from '../admin/recovery-steps.ts';
+import { describeRecoveryAdvice, findRecoveryAdvice, type RecoveryAdvice } from '../admin/recovery-steps.ts';
 import { describeRequestIds } from '../admin/request-ids.ts';
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
@@ -76,7 +76,8 @@ export async function statusCommand({ config: file, json, strict, wait }: Status
   const { overview, isOk } =
     wait === undefined ? assess(await collect(), strict) : await waitUntilReady(collect, wait, strict);
   if (!json) requireStatusAccess(overview.reports);
-  print(json ? describeAsJson(overview) : describeAsTable(overview) + describeRecoverySteps(config, overview));
+  const recovery = findRecoveryAdvice(config, overview);
+  print(json ? describeAsJson(overview, recovery) : describeAsTable(overview, recovery));
   return isOk ? EXIT_OK : EXIT_FAILURE;
 }
 
@@ -239,7 +240,7 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
   return [...reported, ...findNodeProblems(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
 }
 
-function describeAsJson(overview: ClusterOverview): string {
+function describeAsJson(overview: ClusterOverview, recovery: RecoveryAdvice | null): string {
   const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade, healthProblems } = overview;
   const nodes = reports.map(({ node: { id, host, adminPort }, response, failure }) => {
     return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure.message }) };
@@ -249,7 +250,7 @@ function describeAsJson(overview: ClusterOverview): string {
   const acceptsConnections = serves && !overview.refusesConnections;
   const state = { leader: serves ? leader : null, serves, acceptsWrites, acceptsConnections, healthProblems, upgrade };
   const accessDifferences = findAccessDifferences(reports);
-  return jsonText({ cluster, clusterId, ...state, accessDifferences, voters, nodes });
+  return jsonText({ cluster, clusterId, ...state, accessDifferences, recovery, voters, nodes });
 }
 
 const TABLE_HEADER = [
@@ -267,7 +268,7 @@ const TABLE_HEADER = [
 ];
 const UNKNOWN_CELLS = ['-', '-', '-', '-', '-', '-', '-'];
 
-function describeAsTable(overview: ClusterOverview): string {
+function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | null): string {
   const { cluster, clusterId, reports, leader, voters, refusesWrites, level, upgrade } = overview;
   const rows = reports.map((report) => nodeTableRow(report, overview.members));
   const rejected = overview.refusesConnections ? 'new clients' : refusesWrites ? 'writes' : '';
@@ -283,7 +284,8 @@ function describeAsTable(overview: ClusterOverview): string {
   ];
   // A pipe has no width, so scripts always get one row per node.
   const width = widthOf(process.stdout);
-  return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n`;
+  const advice = recovery === null ? '' : describeRecoveryAdvice(recovery, width);
+  return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n${advice}`;
 }
 
 function nodeTableRow({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {

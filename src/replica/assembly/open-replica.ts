@@ -11,8 +11,9 @@ import { Raft } from '../../raft/raft.ts';
 import { EMPTY_CONFIGURATION, isMember } from '../../raft/state/configuration.ts';
 import { NO_DIGEST } from '../../raft/state/entry.ts';
 import type { ClusterId } from '../../raft/state/types.ts';
+import { damagedFolderAt } from '../../storage/damaged.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { DAMAGED_DIRECTORY, type Meta, openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
+import { type Meta, openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
 import { openSnapshots } from '../../storage/snapshots/files.ts';
 import type { Snapshots } from '../../storage/snapshots/types.ts';
 import type { Wal } from '../../storage/wal/types.ts';
@@ -246,8 +247,7 @@ async function quarantineDirectoryFor(
   error: RaftkvError,
   { directory, clock, logger }: OpenReplicaOptions,
 ): Promise<string> {
-  const time = new Date(clock.wallMs()).toISOString().replaceAll(':', '-');
-  const quarantineDirectory = join(directory, DAMAGED_DIRECTORY, time);
+  const quarantineDirectory = damagedFolderAt(directory, clock.wallMs());
   const remedy = 'Keep the moved files until `raftkv status` shows this node as ready: they may be the last copy.';
   logger.error({ code: error.code, movedTo: quarantineDirectory, remedy }, `${error.message}; moving it aside`);
   return quarantineDirectory;

@@ -10,11 +10,12 @@ import type { InitialCluster, ReplicaContext } from '../context.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
 import type { ConnectedPeers } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
+import { recoverySteps } from './recovery-steps.ts';
 
-const QUORUM_LOST_REMEDY =
-  'Keep all data directories. If you still have the disks of these nodes exactly as they were when they last stopped, put them back; never use an older copy. ' +
-  'Otherwise stop all nodes, find the one with the latest data with `raftkv log verify DIRECTORY`, and run `raftkv recover --force-new-cluster --id ID` for it. ' +
-  '`raftkv snapshot restore` starts from a backup instead.';
+const QUORUM_LOST_REMEDY = recoverySteps(['raftkv log verify DIRECTORY'])
+  .map(({ text, commands }, i) => [`${i + 1}.`, text, ...commands.map((command) => `\`${command}\`.`)].join(' '))
+  .concat('`raftkv snapshot restore` starts from a backup instead.')
+  .join(' ');
 
 const NODE_LIST_MISMATCH_REMEDY =
   'Use the same complete list of nodes in every configuration file, and restart this node. The first ' +

@@ -39,7 +39,7 @@ import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts'
 import { RequestRecords } from '../../../src/kv/request-records.ts';
 import { ProposerSessions } from '../../../src/kv/sessions.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
+import { buildDataDirectory, writeState } from '../../../src/offline/bootstrap.ts';
 import { lockForTool, readOnlyDisk } from '../../../src/offline/directory.ts';
 import { examineNode } from '../../../src/offline/examination.ts';
 import {
@@ -56,6 +56,7 @@ import {
   readSnapshotTrailer,
   SNAPSHOT_TRAILER_BYTES,
 } from '../../../src/storage/snapshots/format.ts';
+import { snapshotName } from '../../../src/storage/snapshots/names.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { openWal } from '../../../src/storage/wal/wal.ts';
 import { closedPort } from '../../support/closed-port.ts';
@@ -761,6 +762,27 @@ describe('raftkv recover --force-new-cluster', () => {
     expect(output).toContain("the node's intact data ends with entry 13 of term 4");
     await recoverCommand(options());
     expect(output).toContain('the log ends with entry 13 of term 4');
+  });
+
+  it('reports the snapshot as the end of the data if the log conflicts with it, as recovery applies it', async () => {
+    const directory = await makeNode(1);
+    // A node that dies while it installs a snapshot still has the log that the snapshot replaces.
+    const head = { index: 12, term: 5, logDigest: 7, clusterName: 'demo' };
+    const state = new StateMachine();
+    await writeSnapshotFile(
+      fileDisk,
+      join(directory, 'snapshots', snapshotName(12, 5)),
+      { ...head, configuration: encodeConfiguration(initialMembers, 0) },
+      (write) => writeState(state, write),
+    );
+    for (const prepare of [async () => {}, async () => loseMeta(directory), () => setAside(directory, 1)]) {
+      await prepare();
+      output = '';
+      await logVerifyCommand(directory, { json: false });
+      expect(output).toContain("the node's intact data ends with entry 12 of term 5");
+    }
+    await recoverCommand(options());
+    expect(output).toMatch(/the log ends with entry 12 of term 5.*a new cluster with 0 items/s);
   });
 
   it('changes nothing without the flag, without confirmation, or while the node is running', async () => {

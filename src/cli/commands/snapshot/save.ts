@@ -71,7 +71,7 @@ export async function snapshotSaveCommand(
   const access = withSilenceWarnings(await loadOperatorAccess(config));
   const isNewestWanted = options.stale && options.node === undefined;
   const nodes = await (isNewestWanted ? findNewestNodes(config, access) : selectNodes(config, options.node));
-  const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
+  const source = { access, nodes, isStale: options.stale };
   if (isStream) await saveToOutput(source);
   else await saveToFile(source, file);
 }
