@@ -85,7 +85,7 @@ export class Watchers implements ChangeObserver {
   }
 }
 
-/** The bounded line buffer of one watcher. Lines that do not fit are dropped, and the next line reports how many. */
+/** The bounded line buffer of one watcher. Lines that do not fit are dropped, and a line in their place says how many. */
 export class Watch implements Stream {
   readonly allowsRequests = false;
   readonly isMidMessage = false;
@@ -132,6 +132,11 @@ export class Watch implements Stream {
       sent++;
     }
     this.#lines.splice(0, sent);
+    // After a burst, there may be no next line to carry the count.
+    if (this.#lines.length === 0 && this.#droppedLineCount > 0 && sink.ensureCapacity()) {
+      output.latin1(this.#watchers.format.skipped(this.#droppedLineCount));
+      this.#droppedLineCount = 0;
+    }
     this.#watchers.counters.log_watcher_sent += sent;
     return false;
   }

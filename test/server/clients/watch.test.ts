@@ -206,11 +206,11 @@ describe('watch mutations', () => {
       await writer.reply('MN\r\n');
     }
     watcher.socket.resume();
-    while (!watcher.received.includes('skipped=')) {
-      writer.send('set one 0 0 1\r\n1\r\n');
-      await writer.reply('STORED\r\n');
-      await turn();
-    }
+    const countsOf = () => [...watcher.received.matchAll(/^skipped=(\d+)\n/gm)].map(([, count]) => Number(count));
+    // No further write is needed to learn of the last ones that were dropped.
+    await expect.poll(() => countsOf().reduce((sum, count) => sum + count, 0)).toBe(await skipped());
+    writer.send('set one 0 0 1\r\n1\r\n');
+    await expect.poll(() => watcher.received).toMatch(/ key=one .*\n$/);
     const lines = watcher.received.slice(0, watcher.received.lastIndexOf('\n')).split('\n');
     const notes = lines.flatMap((line) => /^skipped=(\d+)$/.exec(line)?.[1] ?? []).map(Number);
     const lost = notes.reduce((sum, count) => sum + count, 0);
@@ -234,7 +234,7 @@ describe('the buffer of a watcher', () => {
     return output.bufferedBytes().toString();
   };
 
-  it('is bounded to the byte, and the next line that fits reports how many were dropped', () => {
+  it('is bounded to the byte, and reports the dropped lines in their place', () => {
     const counters = newCounters();
     const watch = startWatch(30, counters);
     for (let n = 1; n <= 3; n++) watch.push(line(n));
@@ -242,11 +242,19 @@ describe('the buffer of a watcher', () => {
     watch.push(line(5));
     expect(taken(watch, 1)).toBe(line(1));
     watch.push(line(6));
-    expect(taken(watch)).toBe(line(2) + line(3));
+    expect(taken(watch, 2)).toBe(line(2) + line(3));
     watch.push(line(7));
     watch.push(line(8));
     expect(taken(watch)).toBe(`skipped=3\n${line(7)}${line(8)}`);
     expect(counters).toMatchObject({ log_watcher_skipped: 3, log_watcher_sent: 5 });
+  });
+
+  it('reports dropped lines even if no line follows them', () => {
+    const watch = startWatch(10, newCounters());
+    for (let n = 1; n <= 3; n++) watch.push(line(n));
+    expect(taken(watch, 1)).toBe(line(1));
+    expect(taken(watch)).toBe('skipped=2\n');
+    expect(taken(watch)).toBe('');
   });
 
   it('comes out in order for a reader that is always a few lines behind', () => {
