@@ -1,6 +1,7 @@
 import { truncateSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { describe, expect, it, vi } from 'vitest';
+import * as quoting from '../../../../src/cli/commands/cli/quoting.ts';
 import { readScript } from '../../../../src/cli/commands/cli/script.ts';
 import { parseRequest } from '../../../../src/cli/commands/cli/words.ts';
 import { serveCluster, tempFile } from '../../served-cluster.ts';
@@ -53,14 +54,19 @@ describe('a value that no cluster can store', () => {
 });
 
 describe('a script', () => {
-  it('is read once, however many lines follow a forgotten quote', async () => {
-    const decode = vi.spyOn(Buffer.prototype, 'toString');
-    const commands = await commandsOf(`set a "b\n${'set c d\n'.repeat(2_000)}`, MIB);
-    const decodings = decode.mock.calls.length;
-    decode.mockRestore();
-    expect(commands).toEqual(['a quote is not closed, so nothing from line 1 on was run']);
-    expect(decodings).toBeLessThan(10);
-  });
+  it.each([64, MIB])(
+    'is read once, however many lines follow a forgotten quote, in chunks of %i bytes',
+    async (bytes) => {
+      const script = `set a "b\n${'set c d\n'.repeat(200)}`;
+      const [scan, decode] = [vi.spyOn(quoting, 'nextQuoteState'), vi.spyOn(Buffer.prototype, 'toString')];
+      const commands = await commandsOf(script, bytes);
+      const [scans, decodings] = [scan.mock.calls.length, decode.mock.calls.length];
+      for (const spy of [scan, decode]) spy.mockRestore();
+      expect(commands).toEqual(['a quote is not closed, so nothing from line 1 on was run']);
+      expect(scans).toBe(script.length);
+      expect(decodings).toBeLessThan(script.length / bytes + 10);
+    },
+  );
 
   it.each([1, 2, 1000])('joins the lines of a command, in chunks of %i bytes', async (chunkBytes) => {
     const script = `\ufeff"a\r\nb"\r\nc 'd'\\\r\ne\n--f="g\nh" it's\n-f="i\n"j"\\\n`;
