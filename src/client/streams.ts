@@ -20,14 +20,18 @@ import { asTurn } from './wrappers.ts';
 
 const FOLLOW_OPTION_RULES: OptionRules<FollowOptions> = { signal: SIGNAL_RULE, exact: BOOLEAN_RULE };
 const WATCH_OPTION_RULES: OptionRules<{ signal: AbortSignal }> = { signal: asRequired(SIGNAL_RULE) };
+/** Starts the line that a node sends in place of those that it has dropped. */
+const SKIPPED_PREFIX = 'skipped=';
 
 export class Streams {
   readonly #pool: NodePool;
   readonly #keyPrefix: string;
   readonly #closingSignal: AbortSignal;
   readonly #sharedStreams: SharedStreams;
+  readonly #onWatchSkipped: ((count: number) => void) | undefined;
 
-  constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal) {
+  constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal, onWatchSkipped?: (count: number) => void) {
+    this.#onWatchSkipped = onWatchSkipped;
     this.#pool = pool;
     this.#keyPrefix = keyPrefix;
     this.#closingSignal = closing;
@@ -57,6 +61,7 @@ export class Streams {
     checkOptions({ signal }, WATCH_OPTION_RULES);
     const encodedPrefix = percentEncode(this.#keyPrefix);
     const onLine = (line: string) => {
+      if (line.startsWith(SKIPPED_PREFIX)) return this.#onWatchSkipped?.(Number(line.slice(SKIPPED_PREFIX.length)));
       const change = parseChange(line, encodedPrefix);
       if (change === null) return;
       try {
@@ -87,7 +92,7 @@ function percentEncode(key: string): string {
   return encodeURIComponent(key).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
 }
 
-/** Parses a line of `name=value` fields. Returns null for a key outside the prefix, and for a `skipped=` notice. */
+/** Parses a line of `name=value` fields. Returns null for a key outside the prefix. */
 function parseChange(line: string, encodedPrefix: string): Change | null {
   const fields = new Map(
     line.split(' ').map((word) => [word.slice(0, word.indexOf('=')), word.slice(word.indexOf('=') + 1)]),

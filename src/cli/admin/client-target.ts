@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
+import { formatCountWithNoun } from '../../base/format.ts';
 import { unquote } from '../../base/user-input.ts';
 import type { ConnectOptions } from '../../client/api.ts';
 import { parseAddress } from '../../client/arguments.ts';
@@ -142,5 +143,9 @@ export async function openClient(
   await verifyCluster(nodes);
   // Without a configuration, the library's own check keeps the client with one cluster, and it can discover members.
   const network = config === null ? { isOperator } : { isOperator, dial: createVerifyingDial(nodes) };
-  return assembleClient({ ...clientOptions, timeoutMs }, systemClock, systemRandom, network);
+  return assembleClient({ ...clientOptions, timeoutMs }, systemClock, systemRandom, { ...network, onWatchSkipped });
+}
+
+function onWatchSkipped(count: number): void {
+  printWarning(`watch skipped ${formatCountWithNoun(count, 'write')}, because it could not keep up with the cluster`);
 }

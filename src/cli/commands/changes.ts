@@ -17,7 +17,6 @@ import {
 import { atReadersPace } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
-import { neverBlockOn } from '../terminal/standard-streams.ts';
 
 /** `raftkv changes`: prints the selected changes while the log is replayed. Notes go to standard error. */
 
@@ -37,7 +36,6 @@ export async function changesCommand(
 ): Promise<void> {
   checkSelectors({ ...options, key }, 'warn');
   const source = historyOptionsOf(options, command);
-  neverBlockOn('stdout');
   exitWhenOutputCloses();
   await withHistory(source, async (history, progress, { skew }) => {
     const selection = selectionOf(options, skew, key);

@@ -18,9 +18,7 @@ import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { DAMAGED_DIRECTORY } from '../../storage/damaged.ts';
-import type { Disk } from '../../storage/disk/disk.ts';
 import { copyAsJson, describeOtherCluster, describeUnconfirmedCluster } from '../files/data-copies.ts';
-import { waitForReader } from '../terminal/backpressure.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -32,6 +30,7 @@ import {
   printData,
 } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
+import { isBlockingOutput } from '../terminal/standard-streams.ts';
 
 /** `raftkv log dump` and `raftkv log verify`: read-only inspection of a stopped node's data directory. */
 
@@ -44,7 +43,7 @@ export interface LogDumpOptions {
 
 /** Commands shown per entry in text output. Any others are only counted. */
 const COMMANDS_SHOWN_MAX = 4;
-/** Output is flushed in chunks of this size, because the log may not fit in memory and per-entry writes are slow. */
+/** Output is flushed in chunks of this size, because per-entry writes are slow. */
 const OUTPUT_BYTES_MAX = 1024 * 1024;
 
 interface CommandSummary {
@@ -57,15 +56,6 @@ interface CommandSummary {
 
 const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) => [code, name]));
 
-/** `onEntry` cannot wait, but the log is read in batches, and each batch opens its file. */
-const diskWaitingForReader: Disk = {
-  ...readOnlyDisk,
-  async open(...args) {
-    await waitForReader();
-    return readOnlyDisk.open(...args);
-  },
-};
-
 /**
  * Prints the log entries.
  * @throws RaftkvError WAL_DAMAGED, after printing the entries that precede the corruption; any error of `examineNode`
@@ -73,17 +63,21 @@ const diskWaitingForReader: Disk = {
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
   exitWhenOutputCloses();
+  // The node cannot start while this command has its lock, so unread output waits in memory. Snapshots bound the log.
+  const deferred: Buffer[] = [];
+  const flush = isBlockingOutput(process.stdout) ? (text: string) => deferred.push(Buffer.from(text)) : printData;
   let buffered = '';
   const onEntry = (entry: Entry) => {
     if (entry.index < from || entry.index > to) return;
     buffered += `${json ? JSON.stringify(describeEntry(entry)) : formatEntry(entry)}\n`;
     if (buffered.length < OUTPUT_BYTES_MAX) return;
-    printData(buffered);
+    flush(buffered);
     buffered = '';
   };
   const { findings } = await withNodeStopped(directory, () =>
-    examineNode({ disk: diskWaitingForReader, directory, skipsSnapshotChunks: true, onEntry }),
+    examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
   );
+  for (const chunk of deferred) printData(chunk.toString());
   printData(buffered);
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
   if (fault !== null && fault !== undefined) {

@@ -5,13 +5,18 @@ import { createDeferred, onAbort } from '../../base/abort.ts';
 /** Enough to keep a reader busy, and to let a command with little output finish its work without waiting. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
 
+const isBehind = (stream: NodeJS.WriteStream) => stream.writable && stream.writableLength > UNREAD_BYTES_MAX;
+
+/** Whether `waitForReader` would wait. */
+export const isReaderBehind = (): boolean => isBehind(process.stdout) || isBehind(process.stderr);
+
 /**
  * Call this between the pieces of an output. Resolves once the readers of stdout and stderr have caught up or closed
  * their pipes, or `signal` is aborted.
  */
 export async function waitForReader(signal?: AbortSignal): Promise<void> {
   for (const stream of [process.stdout, process.stderr]) {
-    if (!stream.writable || stream.writableLength <= UNREAD_BYTES_MAX || signal?.aborted) continue;
+    if (!isBehind(stream) || signal?.aborted) continue;
     const { promise, resolve } = createDeferred();
     const removeListener = onAbort(signal, resolve);
     // Unlike `drain`, the callback also follows a failed write.

@@ -101,6 +101,7 @@ function replaceStream(name: StreamName, fd: number, keepTerminals: () => void):
     if (own !== null) return () => own;
     if (name === 'stdin') return getUsual;
     const blocking = createBlockingOutput(fd);
+    blockingOutputs.add(blocking);
     return () => (neverBlocksMark(name) in process ? getUsual() : blocking);
   };
   let getChosen: (() => unknown) | undefined;
@@ -125,6 +126,13 @@ function reopenPipe(fd: number): Socket | null {
   } catch {
     return null;
   }
+}
+
+const blockingOutputs = new WeakSet<object>();
+
+/** Whether a write to this pipe or socket stops the whole process until the reader has taken it. */
+export function isBlockingOutput(stream: object): boolean {
+  return blockingOutputs.has(stream);
 }
 
 function createBlockingOutput(fd: number): Writable {

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../../base/errors.ts';
-import { waitForReader } from '../../terminal/backpressure.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
+import { ReadAheadInput } from '../../terminal/read-ahead.ts';
 import { historyFile, openHistory } from './history.ts';
 import { type QuoteState, quoteStateAfterLine, readWords } from './quoting.ts';
 import { readScript, type ScriptCommand } from './script.ts';
@@ -35,13 +35,14 @@ const COMPLETION_TIMEOUT_MS = 1_000;
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
-  for await (const command of readScript(input)) {
+  const script = new ReadAheadInput(input);
+  for await (const command of readScript(script)) {
     if (outputClosed.aborted && command.text.trim() !== '') {
       const message = 'the process reading the output closed the pipe, so the remaining commands were not run';
       throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
     }
     exitCode = Math.max(exitCode, await runText(command, context, signal));
-    await waitForReader();
+    await script.waitForReader();
   }
   return exitCode;
 }

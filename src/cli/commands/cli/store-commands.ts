@@ -17,7 +17,6 @@ import {
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
-import { neverBlockOn } from '../../terminal/standard-streams.ts';
 import { showChanges } from './follow-output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { describeReplacedFlags } from './replaced-flags.ts';
@@ -279,8 +278,6 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     note: 'To watch one key or prefix, or to run a command when it changes, use `follow`.',
     async run({ client, show, signal: interrupted }) {
       const signal = AbortSignal.any([interrupted, outputClosed]);
-      // While this process is blocked, the node would skip writes.
-      neverBlockOn('stdout');
       await client.watch((change) => {
         if (process.stdout.writableLength > WATCH_UNREAD_BYTES_MAX) throw fellBehindError();
         const { timeMs, command, key, status, valueBytes } = change;
@@ -294,14 +291,14 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
 };
 
-/** `watch` cannot make the writers wait. This much unread output, about 100,000 lines, absorbs a burst. */
+/** `watch` cannot make the writers wait. This much unread output in a pipe, about 100,000 lines, absorbs a burst. */
 const WATCH_UNREAD_BYTES_MAX = 8 * 1024 * 1024;
 
 function fellBehindError(): RaftkvError {
   return new RaftkvError(
     'WATCH_ENDED',
     `the reader of the output fell behind by more than ${bytesText(WATCH_UNREAD_BYTES_MAX)}, so later writes are missing`,
-    'Redirect the output to a file, or use `follow`, which waits for its reader.',
+    'Use `follow`, which waits for its reader and then shows the latest state.',
   );
 }
 

@@ -1,10 +1,9 @@
 import { Readable } from 'node:stream';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { runLines } from '../../../../src/cli/commands/cli/shell.ts';
 import { runStoreCommand, type StoreContext } from '../../../../src/cli/commands/cli/store-commands.ts';
 import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.ts';
 import { printData, printError } from '../../../../src/cli/terminal/output.ts';
-import * as standardStreams from '../../../../src/cli/terminal/standard-streams.ts';
 import type { Item, RaftkvClient } from '../../../../src/client/api.ts';
 import { SlowReader } from '../../../support/standard-streams.ts';
 import { turn } from '../../../support/text-client.ts';
@@ -69,8 +68,6 @@ it('`follow` gives a slow reader the latest state, without the keys that came an
 });
 
 it('`watch` fails if its reader falls behind', async () => {
-  const neverBlockOn = vi.spyOn(standardStreams, 'neverBlockOn').mockReturnValue();
-  onTestFinished(() => neverBlockOn.mockRestore());
   new SlowReader('stdout');
   const watch: RaftkvClient['watch'] = async (onChange) => {
     for (let i = 0; i < PIECES; i++) onChange({ timeMs: 0, key: 'a', command: 'set', status: PIECE, valueBytes: 1 });
@@ -98,4 +95,23 @@ it.each([
   await running;
   expect(reader.unreadBytesMax).toBeLessThan(2 * MIB);
   expect(runLine).toHaveBeenCalledTimes(PIECES);
+});
+
+it('a script that waits for its reader reads only a limited part of an endless input', { tags: 'long' }, async () => {
+  const reader = new SlowReader('stdout');
+  const command = Buffer.from(`get ${'k'.repeat(MIB - 5)}\n`);
+  let [mibsRead, isEndless] = [0, true];
+  async function* input() {
+    for (; isEndless; mibsRead++) yield command;
+  }
+  const runLine = async () => {
+    if (isEndless) printData(PIECE.repeat(5));
+    return 0;
+  };
+  const running = runLines(input(), { cluster: 'c', keys: async () => [], run: runLine });
+  await turn();
+  expect(mibsRead).toBe(64);
+  isEndless = false;
+  reader.resume();
+  await running;
 });
