@@ -27,6 +27,9 @@ const LINE_STEPS_MAX = 16_000_000;
 /** Shared by all changed lines. Enough to find about 2,000 deleted or inserted characters in a single run of lines. */
 const CHARACTER_STEPS_MAX = 2_500_000;
 
+/** Includes every character that CodeMirror counts as part of a word. */
+const WORD_CHARACTER = /[\p{Alphabetic}\p{Number}]/u;
+
 /** Returns the text that the user's is compared with, or null if the value is too large. */
 export function comparableText(stored: Bytes, isFormatted: boolean): string | null {
   return stored.length > STORED_BYTES_MAX ? null : toEditable(stored, isFormatted).text;
@@ -75,11 +78,29 @@ function changesOf(linesA: readonly string[], linesB: readonly string[]): Change
     // By code point, so that no mark splits a surrogate pair.
     const [deleted, inserted] = [[...textA.slice(run.fromA, run.toA)], [...textB.slice(run.fromB, run.toB)]];
     const spans = diff(deleted, inserted, (CHARACTER_STEPS_MAX * sizeOf([run])) / size);
-    return inCharacters(spans, deleted, inserted).map(
-      ({ fromA, toA, fromB, toB }) =>
-        new Change(run.fromA + fromA, run.fromA + toA, run.fromB + fromB, run.fromB + toB),
+    return inCharacters(spans, deleted, inserted).map(({ fromA, toA, fromB, toB }) =>
+      anchored(new Change(run.fromA + fromA, run.fromA + toA, run.fromB + fromB, run.fromB + toB), textA, textB),
     );
   });
+}
+
+/**
+ * CodeMirror mishandles a pure insertion or deletion that has a line break, in two places:
+ * - Inside a word, it moves the change to the start or end of the word, and then to that of a line. It checks only
+ *   each move against the free distance, so both together can pass a neighboring change or the start of the text.
+ * - On a blank line, it drops a leading line break, and so leaves one line unmarked.
+ *
+ * It handles replacements correctly, so such a change takes in the unchanged character after it.
+ */
+function anchored(change: Change, a: string, b: string): Change {
+  const { fromA, toA, fromB, toB } = change;
+  if (fromA < toA && fromB < toB) return change;
+  const text = a.slice(fromA, toA) + b.slice(fromB, toB);
+  const [before, after] = [[...a.slice(Math.max(0, fromA - 2), fromA)].at(-1), [...a.slice(toA, toA + 2)].at(0)];
+  if (after === undefined || !text.includes('\n')) return change;
+  const isInsideWord = WORD_CHARACTER.test(before ?? '') && WORD_CHARACTER.test(after);
+  const isOnBlankLine = (before ?? '\n') === '\n' && after === '\n' && text.startsWith('\n');
+  return isInsideWord || isOnBlankLine ? new Change(fromA, toA + after.length, fromB, toB + after.length) : change;
 }
 
 const withLineEnds = (lines: readonly string[]) =>
