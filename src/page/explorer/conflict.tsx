@@ -51,27 +51,47 @@ export function Conflict({
 
 function Difference({ stored, mine }: { stored: Bytes; mine: Editable }) {
   const { text, formattedFrom } = useSettled(mine);
-  const storedText = useMemo(() => comparableText(stored, !!formattedFrom), [stored, formattedFrom]);
-  const comparison = useMemo(() => (storedText === null ? null : compare(storedText, text)), [storedText, text]);
-  if (comparison) return <MarkedText comparison={comparison} />;
+  const storedText = useMemo(() => attempt(() => comparableText(stored, !!formattedFrom)), [stored, formattedFrom]);
+  const comparison = useMemo(
+    () => (typeof storedText === 'string' ? attempt(() => compare(storedText, text)) : storedText),
+    [storedText, text],
+  );
+  // A change to either text makes another comparison, which gets a new view.
+  const [failedToDraw, setFailedToDraw] = useState<Comparison | null>(null);
+  if (comparison === null) return <NoDifference reason="The difference is too large to show." />;
+  if (comparison === FAILED || comparison === failedToDraw)
+    return <NoDifference reason="The difference could not be shown because of an error in this page." />;
+  return <MarkedText comparison={comparison} onFailure={() => setFailedToDraw(comparison)} />;
+}
+
+const FAILED = Symbol('failed');
+
+/** An error during rendering would stop the updates of the whole form, with the unsaved edit in it. */
+function attempt<T>(work: () => T): T | typeof FAILED {
+  try {
+    return work();
+  } catch (error) {
+    console.error(error);
+    return FAILED;
+  }
+}
+
+function NoDifference({ reason }: { reason: string }) {
   return (
     <figure>
-      <figcaption>
-        The difference is too large to show. Your edit is kept. To read the stored version, open this item in another
-        tab.
-      </figcaption>
+      <figcaption>{reason} Your edit is kept. To read the stored version, open this item in another tab.</figcaption>
     </figure>
   );
 }
 
-function MarkedText({ comparison }: { comparison: Comparison }) {
+function MarkedText({ comparison, onFailure }: { comparison: Comparison; onFailure: () => void }) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<DifferenceView | null>(null);
   useLayoutEffect(() => {
     view.current = host.current && new DifferenceView(host.current);
     return () => view.current?.destroy();
   }, []);
-  useLayoutEffect(() => view.current?.show(comparison), [comparison]);
+  useLayoutEffect(() => view.current?.show(comparison, onFailure), [comparison]);
   return (
     <figure>
       <div ref={host} class="code" />
