@@ -68,6 +68,15 @@ describe.skipIf(!hasBrowser)(`the difference in a conflict on the data page (ski
     await expectOverwrite(page, key, mine);
   });
 
+  it('shows every line of a deleted block of thousands of lines', async () => {
+    const deleted = linesOf(3000, (i) => `line ${i}`);
+    const { page, key } = await edit('start\nend');
+    await site.set(key, ['start', ...deleted, 'end'].join('\n'));
+    await see(page, 'Your version');
+    expect(await shown(page, 'del')).toEqual(deleted);
+    expect(await shown(page, '.cm-deletedText')).toEqual(deleted);
+  });
+
   it.each(['comparing', 'mounting', 'starting a plugin', 'drawing'] as const)(
     'keeps the editor and the buttons working after an error in %s',
     async (stage) => {

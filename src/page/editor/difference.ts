@@ -1,5 +1,5 @@
 import { uncollapseUnchanged, unifiedMergeView } from '@codemirror/merge';
-import { EditorState } from '@codemirror/state';
+import { EditorState, type Extension } from '@codemirror/state';
 import { EditorView } from '@codemirror/view';
 import type { Comparison } from './comparison.ts';
 import { replaceText } from './place.ts';
@@ -35,7 +35,7 @@ export class DifferenceView {
         // CodeMirror modifies the array.
         diffConfig: { override: () => [...changes] },
       });
-      const follow = replaceText(this.#view, mine, marks);
+      const follow = replaceText(this.#view, mine, withWholeDeletions(marks));
       this.#view.dispatch({ effects: this.#expanded.splice(0).map((start) => uncollapseUnchanged.of(follow(start))) });
     } catch (error) {
       this.#fail(error);
@@ -74,4 +74,15 @@ export class DifferenceView {
   readonly #onUncaughtError = ({ error }: ErrorEvent): void => {
     if (error) this.#onFailure?.();
   };
+}
+
+/**
+ * @codemirror/merge 6.13.0 folds the middle of a deleted block of over 2,000 lines, but cuts it at positions in the
+ * document instead of the block, and so garbles lines. It ignores its option `deletedChunkMaxLines`, so this sets the
+ * value in its internal configuration. `compare` already limits the deleted lines.
+ */
+function withWholeDeletions(marks: Extension): Extension {
+  for (const { value } of marks as readonly { value?: { deletedChunkMaxLines?: number } }[])
+    if (value?.deletedChunkMaxLines) value.deletedChunkMaxLines = Number.POSITIVE_INFINITY;
+  return marks;
 }
