@@ -17,8 +17,9 @@ const STORED_BYTES_MAX = 2 * 1024 * 1024;
 /** Each text is loaded whole into CodeMirror. Formatted JSON of the default item limit usually fits. */
 const TEXT_CHARACTERS_MAX = 4 * 1024 * 1024;
 const TEXT_LINES_MAX = 250_000;
-/** The changed lines of both texts together. CodeMirror lays out deleted lines even if they are out of view. */
+/** The changed lines of each text. CodeMirror lays out deleted lines even if they are out of view. */
 const CHANGED_CHARACTERS_MAX = 256 * 1024;
+/** Of both texts together. */
 const CHANGED_LINES_MAX = 10_000;
 /** A browser takes quadratic time to lay out a deleted line that keeps changing its script or direction. */
 const DELETED_NON_ASCII_CHARACTERS_MAX = 16 * 1024;
@@ -54,7 +55,7 @@ function canLayOut(chunks: readonly Chunk[], stored: Text, mine: Text): boolean 
     fromB: mine.lineAt(Math.min(fromB, mine.length)).number,
     toB: mine.lineAt(Math.min(endB, mine.length)).number + 1,
   }));
-  if (sizeOf(chunks) > CHANGED_CHARACTERS_MAX || sizeOf(lineSpans) > CHANGED_LINES_MAX) return false;
+  if (largerSideOf(chunks) > CHANGED_CHARACTERS_MAX || sizeOf(lineSpans) > CHANGED_LINES_MAX) return false;
   const deleted = chunks.map(({ fromA, endA }) => stored.sliceString(fromA, endA)).join('');
   return deleted.replace(/\p{ASCII}+/gu, '').length <= DELETED_NON_ASCII_CHARACTERS_MAX;
 }
@@ -71,8 +72,8 @@ function linesOf(text: string): string[] | null {
 function changesOf(linesA: readonly string[], linesB: readonly string[]): Change[] | null {
   const [a, b] = [withLineEnds(linesA), withLineEnds(linesB)];
   const runs = inCharacters(diff(a, b, LINE_STEPS_MAX), a, b);
+  if (largerSideOf(runs) > CHANGED_CHARACTERS_MAX) return null;
   const size = sizeOf(runs);
-  if (size > CHANGED_CHARACTERS_MAX) return null;
   const [textA, textB] = [a.join(''), b.join('')];
   return runs.flatMap((run) => {
     // By code point, so that no mark splits a surrogate pair.
@@ -106,8 +107,10 @@ function anchored(change: Change, a: string, b: string): Change {
 const withLineEnds = (lines: readonly string[]) =>
   lines.map((line, at) => (at + 1 < lines.length ? `${line}\n` : line));
 
-const sizeOf = (spans: readonly Span[]) =>
-  spans.reduce((sum, { fromA, toA, fromB, toB }) => sum + toA - fromA + toB - fromB, 0);
+const deletedBy = (spans: readonly Span[]): number => spans.reduce((sum, { fromA, toA }) => sum + toA - fromA, 0);
+const insertedBy = (spans: readonly Span[]): number => spans.reduce((sum, { fromB, toB }) => sum + toB - fromB, 0);
+const sizeOf = (spans: readonly Span[]): number => deletedBy(spans) + insertedBy(spans);
+const largerSideOf = (spans: readonly Span[]): number => Math.max(deletedBy(spans), insertedBy(spans));
 
 /** Converts indexes in two lists to positions in their joined texts. */
 function inCharacters(spans: readonly Span[], a: readonly string[], b: readonly string[]): Span[] {

@@ -51,13 +51,18 @@ it.each(['0', '0\n'])('marks both ends of 100 kB of %j', (unit) => {
   ]);
 });
 
+it('marks one changed word in a line of 250 kB', () => {
+  const half = 'word '.repeat(25_000);
+  expect(marksOf(`${half}old ${half}`, `${half}new ${half}`)).toEqual([['old', 'new']]);
+});
+
 it('marks unrelated lines as a whole', () => {
   const [stored, mine] = ['ab'.repeat(5000), 'cd'.repeat(5000)];
   expect(marksOf(stored, mine)).toEqual([[stored, mine]]);
 });
 
 it.each([
-  ['a giant changed line', `a${'0'.repeat(200_000)}`, `b${'0'.repeat(200_000)}`],
+  ['a giant changed line', `a${'0'.repeat(300_000)}`, `b${'0'.repeat(300_000)}`],
   ['a giant line that another is joined to', `a\n${'0'.repeat(300_000)}`, `a${'0'.repeat(300_000)}`],
   ['a long deleted line that keeps changing direction', 'a\u0639'.repeat(20_000), ''],
   ['too many changed lines', '', '\n'.repeat(20_000)],
