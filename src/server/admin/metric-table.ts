@@ -361,7 +361,10 @@ const MISNAMED_GAUGES = [
   'nodejs_active_resources_total',
 ];
 
-/** Sampling interval for event loop delay. The default of 10 ms would double the CPU usage of an idle node. */
+/**
+ * Sampling interval for event loop delay. The default of 10 ms would double the CPU usage of an idle node. The metrics
+ * include it, and deploy/grafana subtracts it.
+ */
 const EVENT_LOOP_SAMPLE_MS = 50;
 
 /**
