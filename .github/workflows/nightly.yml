@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - run: .ci/prepare-container
       # Debian's kubectl is too old.
-      - uses: azure/setup-kubectl@v4
+      - uses: azure/setup-kubectl@v5
         with:
           version: v1.34.3
       - run: .ci/run --full ${{ matrix.part }}
