@@ -1,4 +1,4 @@
-import { constants, X509Certificate } from 'node:crypto';
+import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContextOptions, SecureVersion, Server, TLSSocket, TlsOptions } from 'node:tls';
 import type { Clock } from './clock.ts';
@@ -16,11 +16,6 @@ export interface TlsIdentity {
   /** The certificate, optionally followed by intermediate certificates. */
   readonly cert: Buffer;
   readonly key: Buffer;
-}
-
-/** Returns when the identity's certificate expires, in milliseconds since the Unix epoch. */
-export function certificateExpiryMs({ cert }: TlsIdentity): number {
-  return Date.parse(new X509Certificate(cert).validTo);
 }
 
 export interface PortTlsOptions {

@@ -133,7 +133,7 @@ export interface StatusBody extends NodeIdentity {
   readonly ready: boolean;
   /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
-  /** When this node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
+  /** When this node's certificate chain expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   /**
    * Fingerprints for comparing nodes; absent before version 0.3.0. Each is null if its file is not configured, and

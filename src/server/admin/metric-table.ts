@@ -169,7 +169,7 @@ const GAUGES: MetricTable<number> = {
         .map(({ id, matchIndex }) => [id, members.lastIndex - matchIndex] as const) ?? [],
   },
   raftkv_certificate_expiry_timestamp_seconds: {
-    help: "Expiry time of this node's certificate, in seconds since the Unix epoch. Absent without TLS.",
+    help: "Expiry time of this node's certificate or, if earlier, of a CA in its chain, in seconds since the Unix epoch. Absent without TLS.",
     read: ({ certificateExpiryMs }) => certificateExpiryMs && Math.floor(certificateExpiryMs / 1000),
   },
 };

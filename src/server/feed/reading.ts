@@ -1,5 +1,6 @@
+import { certificateExpiryMs } from '../../base/certificate-expiry.ts';
 import type { Clock } from '../../base/clock.ts';
-import { certificateExpiryMs, type TlsIdentity } from '../../base/tls.ts';
+import type { TlsIdentity } from '../../base/tls.ts';
 import type { RequestIdsSummary } from '../../kv/request-records.ts';
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, Replica, ReplicaStatus } from '../../replica/replica.ts';
@@ -37,7 +38,7 @@ export interface NodeMetricsReading {
   readonly members: MembersView | null;
   readonly transport: ReturnType<TcpTransport['stats']> | null;
   readonly clients: MeasuredComponents['clients'];
-  /** When the node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
+  /** When the node's certificate chain expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   /** Space on the data directory's file system; null if the query has not completed yet or has failed. */
   readonly disk: DiskSpace | null;

@@ -110,7 +110,7 @@ export const nodeSampleSchema = z.object({
   peersMissing: z.optional(
     boundedObjectArray(2 * MEMBERS_MAX, { id: nodeIdSchema, refused: z.boolean(), problem: textSchema }),
   ),
-  /** When the node's certificate expires; null without TLS. */
+  /** When the node's certificate chain expires; null without TLS. */
   certificateExpiryMs: z.nullable(nonNegativeSchema),
   /** Space on the data directory's file system; null if not known yet. */
   diskFreeBytes: z.nullable(nonNegativeSchema),

@@ -1,13 +1,13 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
+import { createCa, issueKeyPair } from '../../../src/cli/certificates/certificate-authority.ts';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
 import { createMetricsReader, type MeasuredComponents, type ReadingSources } from '../../../src/server/feed/reading.ts';
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
-import { newAuthority } from '../../support/certificates.ts';
 import { connectPatiently, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -153,12 +153,15 @@ describe('/metrics', () => {
     expect(samples(newcomer, 'raftkv_health_problem')).toEqual(['raftkv_health_problem 0']);
   });
 
-  it("reports when the node's certificate expires", async () => {
-    const notAfter = new Date('2030-01-02T03:04:05Z');
-    const identity = await (await newAuthority()).issue({
-      commonName: 'a',
-      validity: { notBefore: new Date(0), notAfter },
-    });
+  it.each([
+    ["the node's certificate", 30, 1],
+    ['its CA', 1, 30],
+  ])('reports when %s expires, if that comes first', async (_, caDays, ownDays) => {
+    const validFor = (days: number) => ({ notBefore: new Date(0), notAfter: new Date(Date.UTC(2030, 0, days)) });
+    const { notAfter } = validFor(1);
+    const ca = await createCa('CA', validFor(caDays));
+    const { cert, key } = await issueKeyPair(ca, { commonName: 'a' }, validFor(ownDays));
+    const identity = { ca: Buffer.from(ca.cert), cert: Buffer.from(cert), key: Buffer.from(key) };
     const text = await formatMetrics(createMetricsReader({ ...NO_PARTS, identity }, sourcesWith())());
     expect(samples(text, 'raftkv_certificate')).toEqual([
       `raftkv_certificate_expiry_timestamp_seconds ${notAfter.getTime() / 1000}`,

@@ -1,0 +1,36 @@
+import { X509Certificate } from 'node:crypto';
+import type { TlsIdentity } from './tls.ts';
+
+/** Finds the day when TLS stops working with an identity, whichever certificate of its chain ends first. */
+
+const CERTIFICATE_PATTERN = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+
+/** Every status and scrape asks, and verifying signatures takes milliseconds. */
+const known = new WeakMap<TlsIdentity, number>();
+
+/** Returns milliseconds since the Unix epoch. A trusted CA that has not signed the chain does not count. */
+export function certificateExpiryMs(identity: TlsIdentity): number {
+  const expiryMs =
+    known.get(identity) ?? chainExpiryMs(new X509Certificate(identity.cert), parse(identity.ca), parse(identity.cert));
+  known.set(identity, expiryMs);
+  return expiryMs;
+}
+
+function parse(pem: Buffer): X509Certificate[] {
+  return [...pem.toString('latin1').matchAll(CERTIFICATE_PATTERN)].map(([block]) => new X509Certificate(block));
+}
+
+/**
+ * Like OpenSSL, this prefers a trusted issuer to one that is sent along. A CA that was reissued with the same key can
+ * be trusted twice, and the later one then takes over.
+ */
+function chainExpiryMs(signed: X509Certificate, trusted: X509Certificate[], sent: X509Certificate[]): number {
+  const ownMs = Date.parse(signed.validTo);
+  const isIssuer = (each: X509Certificate) => signed.checkIssued(each) && signed.verify(each.publicKey);
+  if (isIssuer(signed)) return ownMs;
+  const issuers = (trusted.some(isIssuer) ? trusted : sent).filter(isIssuer);
+  if (issuers.length === 0) return ownMs;
+  // CAs may have signed each other, so no certificate is visited twice.
+  const unvisited = (all: X509Certificate[]) => all.filter((each) => !issuers.includes(each));
+  return Math.min(ownMs, Math.max(...issuers.map((each) => chainExpiryMs(each, unvisited(trusted), unvisited(sent)))));
+}
