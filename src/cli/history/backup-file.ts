@@ -8,6 +8,7 @@ import type { Configuration } from '../../raft/state/types.ts';
 import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../storage/snapshots/reader.ts';
 import { rethrowWithRemedy, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
+import { standardInput } from '../terminal/standard-input.ts';
 
 /** Reads backups, which have the format of a node's snapshot file. */
 
@@ -42,7 +43,7 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
 /** Returns a stream for standard input or a named pipe, or null for a regular file, which allows random access. */
 function openStream(file: string): ReadStream | typeof process.stdin | null {
   if (file === STANDARD_STREAM_ARGUMENT) {
-    if (!process.stdin.isTTY) return process.stdin;
+    if (!process.stdin.isTTY) return standardInput();
     throw new UsageError('expected a backup on standard input, as in `gunzip -c FILE | raftkv snapshot restore -`');
   }
   const stats = statSync(file, { throwIfNoEntry: false });

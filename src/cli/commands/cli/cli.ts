@@ -14,6 +14,7 @@ import {
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
+import { standardInput } from '../../terminal/standard-input.ts';
 import type { PrefixDeletion } from './delete-prefix.ts';
 import { readValueFile, readValueFromStdin } from './input-limits.ts';
 import type { Ask, ShellContext } from './shell.ts';
@@ -132,7 +133,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
     const { runLines, runShell } = await import('./shell.ts');
     const { hasDetailedExitCodes } = options.invocation;
     const context = { cluster, hasDetailedExitCodes, keys, onFailure, run: runWith('\n') };
-    return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, forScript(context, transaction));
+    return process.stdin.isTTY ? runShell(context) : runLines(standardInput(), forScript(context, transaction));
   };
   try {
     const exitCode = await run();

@@ -7,6 +7,7 @@ import {
   readFileUpTo,
   readStreamUpTo,
 } from '../../../config/bounded-input.ts';
+import { standardInput } from '../../terminal/standard-input.ts';
 
 /** Refuses input to `raftkv cli` that no cluster could store, with the code that a node would have answered. */
 
@@ -17,7 +18,7 @@ export function readValueFile(path: string): Buffer {
 
 /** A synchronous read would keep PID 1 from handling signals. @throws RaftkvError REQUEST_REFUSED */
 export async function readValueFromStdin(): Promise<Buffer> {
-  return (await readStreamUpTo(process.stdin, LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
+  return (await readStreamUpTo(standardInput(), LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
 }
 
 function refuseValue(source: string): never {

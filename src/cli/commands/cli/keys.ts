@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import type { KeyPattern } from '../../../base/key-pattern.ts';
+import { checkPrefix } from '../../../client/arguments.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
 import { decodeKey, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
@@ -21,7 +22,7 @@ export async function listKeys(
   countMax = Number.POSITIVE_INFINITY,
   pattern?: KeyPattern,
 ): Promise<string[]> {
-  const start = Buffer.from(prefix).toString('latin1');
+  const start = Buffer.from(checkPrefix(prefix, '')).toString('latin1');
   const matches = (key: string) => key.startsWith(start) && (pattern?.matches(Buffer.from(key, 'latin1')) ?? true);
   const keys = await withAnyNode(
     nodes,

@@ -9,6 +9,7 @@ import { clockOffsetMs } from '../../history/clocks.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine, type ProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
+import { standardInput } from '../../terminal/standard-input.ts';
 import type { ImportFormat } from './dump-formats.ts';
 import { ImportInput } from './input.ts';
 import { describeImport, type ImportSummary, importJson, isComplete } from './report.ts';
@@ -102,7 +103,7 @@ export async function importCommand(file: string, options: ImportOptions): Promi
 
 function openInput(file: string): AsyncIterable<Buffer> {
   if (file === STANDARD_INPUT) {
-    if (!process.stdin.isTTY) return process.stdin;
+    if (!process.stdin.isTTY) return standardInput();
     throw new UsageError('expected JSON Lines on standard input, as in `gunzip -c FILE | raftkv import -`');
   }
   if (statSync(file).isDirectory()) throw new UsageError(`${file} is a directory, not a file`);
