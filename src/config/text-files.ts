@@ -1,3 +1,4 @@
+import type { Stats } from 'node:fs';
 import { readFileUpTo } from './bounded-input.ts';
 
 /**
@@ -48,4 +49,9 @@ function describeEncodingError(bytes: Buffer, encoding: string): string {
   const lines = bytes.toString('latin1').split('\n');
   const index = lines.findIndex((line) => tryDecode(Buffer.from(line, 'latin1'), encoding) === null);
   return `line ${index + 1} is not UTF-8`;
+}
+
+/** Changes whenever the file does, including its owner or mode, and if a link or a directory above it is replaced. */
+export function fileVersion(stats: Stats | null): string {
+  return stats?.isFile() ? `${stats.ino} ${stats.mtimeMs} ${stats.ctimeMs} ${stats.size}` : `${stats?.ino}`;
 }

@@ -40,6 +40,11 @@ export function nodeTlsPaths(tls: TlsConfig, nodeId: number): readonly [ca: stri
   return [tls.ca, substituteNodeId(tls.cert, nodeId), substituteNodeId(tls.key, nodeId)];
 }
 
+/** Returns every path that `readOperatorTls` and `readClientTls` may read. */
+export function operatorTlsPaths(tls: TlsConfig, { nodes }: Config): (string | undefined)[] {
+  return [...new Set([tls.clientCert, tls.clientKey, ...nodes.flatMap(({ id }) => nodeTlsPaths(tls, id))])];
+}
+
 /** Loads and validates a node's TLS files. @throws RaftkvError TLS_INVALID */
 export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: number): TlsFiles {
   const [ca, certFile, key] = nodeTlsPaths(tls, nodeId);

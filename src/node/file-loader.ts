@@ -3,6 +3,7 @@ import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import type { Logger } from '../base/logger.ts';
+import { fileVersion } from '../config/text-files.ts';
 import { fatalMessage } from './messages.ts';
 
 /** Rereads a group of files when they change. No error of a reload escapes, so no file can stop a running node. */
@@ -77,9 +78,8 @@ function specialFileError(file: string): RaftkvError {
 }
 
 /**
- * Returns a `version` that changes whenever one of the files does, including its owner or mode, and even if a symbolic
- * link or a directory was replaced. The files are examined one at a time, because each call to a hung file system
- * blocks a thread that the log needs.
+ * Returns a `version` that changes whenever one of the files does. The files are examined one at a time, because each
+ * call to a hung file system blocks a thread that the log needs.
  */
 async function examineFiles(files: readonly string[]): Promise<{ version: string; specialFile: string | null }> {
   const versions: string[] = [];
@@ -87,7 +87,7 @@ async function examineFiles(files: readonly string[]): Promise<{ version: string
   for (const file of files) {
     const stats = await stat(file).catch(() => null);
     if (stats?.isFile() === false) specialFile = file;
-    versions.push(stats?.isFile() ? `${stats.ino} ${stats.mtimeMs} ${stats.ctimeMs} ${stats.size}` : `${stats?.ino}`);
+    versions.push(fileVersion(stats));
   }
   return { version: versions.join(), specialFile };
 }

@@ -7,6 +7,16 @@ import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
 import { rethrowWithRemedy } from '../terminal/output.ts';
+import {
+  type Current,
+  currentLogin,
+  currentOf,
+  type LoginSource,
+  loadLogin,
+  type OnRereadFailure,
+  rereading,
+  switchLogin,
+} from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
 import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure } from './node-failure.ts';
 
@@ -26,9 +36,9 @@ export interface OperatorAccess {
   /** Describes a node that has the cluster's name, but belongs to another project on this machine. */
   readonly findProjectMismatch?: (node: ReachedNode) => Promise<string | null>;
   /** Null if the admin ports do not use TLS. */
-  readonly tls: TlsIdentity | null;
+  readonly tls: Current<TlsIdentity> | null;
   /** Null if the admin ports do not require a password. */
-  readonly login: Login | null;
+  readonly login: LoginSource | null;
   /** Called when a long request is waiting for a node that seems to be frozen. */
   readonly onSilence?: (node: AdminAddress) => void;
 }
@@ -54,30 +64,22 @@ export interface AdminRequest extends Timeout {
  * Loads the certificate or password that the admin ports require, according to the `tls` and `authFile` settings.
  * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
  */
-export async function loadOperatorAccess(config: Config): Promise<OperatorAccess> {
+export async function loadOperatorAccess(config: Config, onFailure?: OnRereadFailure): Promise<OperatorAccess> {
   const { cluster, tls, authFile } = config;
   const admin = tls?.admin ?? 'plain';
-  const login = authFile === undefined || admin === 'mutual' ? null : await readOperatorLogin(authFile);
+  const login = authFile === undefined || admin === 'mutual' ? null : await loadOperatorLogin(authFile, onFailure);
   const access = { cluster, login, findProjectMismatch: (node: ReachedNode) => findProjectMismatch(config, node) };
   if (tls === undefined || admin === 'plain') return { ...access, tls: null };
   // Imported lazily because the module is slow to load.
-  const { readOperatorTls } = await import('../../config/tls-files.ts');
-  return { ...access, tls: readOperatorTls(tls, config) };
+  const { operatorTlsPaths, readOperatorTls } = await import('../../config/tls-files.ts');
+  return { ...access, tls: rereading(operatorTlsPaths(tls, config), () => readOperatorTls(tls, config), onFailure) };
 }
 
 /** Returns the first login in the configured `authFile`. @throws RaftkvError AUTH_FILE_INVALID */
-export function readOperatorLogin(authFile: string): Promise<Login> {
+export function loadOperatorLogin(authFile: string, onFailure?: OnRereadFailure): Promise<LoginSource> {
   const remedy =
     'The nodes require a user and password. Set RAFTKV_AUTH_FILE to a readable file containing one line, user:password.';
-  return readLogin(authFile).catch(rethrowWithRemedy('AUTH_FILE_INVALID', remedy));
-}
-
-/** Returns the first login in an auth file. @throws RaftkvError AUTH_FILE_INVALID */
-export async function readLogin(authFile: string): Promise<Login> {
-  const { readAuthFile } = await import('../../config/auth-file.ts');
-  const [first] = readAuthFile(authFile).credentials;
-  const textOf = (bytes = '') => Buffer.from(bytes, 'latin1').toString();
-  return { user: textOf(first?.user), password: textOf(first?.password) };
+  return loadLogin(authFile, onFailure).catch(rethrowWithRemedy('AUTH_FILE_INVALID', remedy));
 }
 
 /**
@@ -122,16 +124,16 @@ export async function requestAdmin(
   node: AdminAddress,
   { msMax, signal = AbortSignal.timeout(msMax), ...content }: AdminRequest,
 ): Promise<IncomingMessage> {
+  const login = currentLogin(access.login);
   try {
     // Without a certificate to check, this request, which needs no login, keeps the password from other servers.
-    if (access.login !== null && access.tls === null)
-      await readBody<{ live: boolean }>(
-        await requestHttp({ ...access, login: null }, node, { path: '/livez', signal }),
-        'live',
-      );
-    const response = await requestHttp(access, node, { ...content, signal });
-    if (response.statusCode !== 200) throw await readRejection(response);
-    return response;
+    if (login !== null && access.tls === null)
+      await readBody<{ live: boolean }>(await requestHttp(access, null, node, { path: '/livez', signal }), 'live');
+    const response = await requestHttp(access, login, node, { ...content, signal });
+    if (response.statusCode === 200) return response;
+    const rejection = await readRejection(response);
+    if (rejection.status !== 401 || !switchLogin(access.login, login)) throw rejection;
+    return await requestAdmin(access, node, { ...content, msMax, signal });
   } catch (error) {
     throw failureOf(error, msMax);
   }
@@ -145,7 +147,8 @@ async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
 }
 
 async function requestHttp(
-  { cluster, tls, login }: OperatorAccess,
+  { cluster, tls }: OperatorAccess,
+  login: string | null,
   node: AdminAddress,
   { path, post, signal }: Omit<AdminRequest, 'msMax'>,
 ): Promise<IncomingMessage> {
@@ -154,9 +157,7 @@ async function requestHttp(
     // another name, so send one that is always accepted.
     host: 'localhost',
     ...(post !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(post) }),
-    ...(login !== null && {
-      authorization: `Basic ${Buffer.from(`${login.user}:${login.password}`).toString('base64')}`,
-    }),
+    ...(login !== null && { authorization: `Basic ${Buffer.from(login.replace(' ', ':')).toString('base64')}` }),
   };
   const options = {
     host: node.host,
@@ -173,7 +174,10 @@ async function requestHttp(
   // Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why.
   if (tls === null) return sendRequest(process.getBuiltinModule('node:http').request(options), post);
   const https = await import('node:https');
-  return sendRequest(https.request({ ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }), post);
+  return sendRequest(
+    https.request({ ...options, ...currentOf(tls), checkServerIdentity: identityCheck(cluster, [node]) }),
+    post,
+  );
 }
 
 /**

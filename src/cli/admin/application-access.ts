@@ -8,7 +8,7 @@ import { parseUrl } from '../../client/options.ts';
 import { readTextFile } from '../../config/text-files.ts';
 import { readApplicationTls } from '../../config/tls-files.ts';
 import { parsePath } from '../terminal/command.ts';
-import { type Login, readLogin } from './admin-client.ts';
+import { LoginSource, loadLogin, rereading, type ServerLogin } from './credentials.ts';
 
 /** Reads the addresses and credentials of an application: its URL, its `clients/USER` directory, and variables. */
 
@@ -18,11 +18,10 @@ export interface ApplicationSource {
   readonly credentials?: string | undefined;
 }
 
-/** The functions reread their files, so that a long-running command survives the renewal of its credentials. */
 export interface ApplicationAccess {
   readonly nodes: readonly string[];
-  readLogin(): Promise<Login | null>;
-  readonly readTls: (() => ConnectionOptions) | null;
+  readonly login: ServerLogin | null;
+  readonly tls: (() => ConnectionOptions) | null;
 }
 
 export const PATH_VARIABLES = ['RAFTKV_AUTH_FILE', 'RAFTKV_TLS_CA', 'RAFTKV_TLS_CLIENT_CERT', 'RAFTKV_TLS_CLIENT_KEY'];
@@ -34,26 +33,28 @@ export function readPathVariable(name: string): string | undefined {
 }
 
 /** The URL overrides the directory, and variables supply what both lack. @throws RaftkvError CONFIG_INVALID */
-export function loadApplicationAccess({ url, credentials }: ApplicationSource): ApplicationAccess {
+export async function loadApplicationAccess({ url, credentials }: ApplicationSource): Promise<ApplicationAccess> {
   const fromUrl = url === undefined ? undefined : parseCommandUrl(url);
   const password = typeof fromUrl?.password === 'string' ? fromUrl.password : undefined;
   if (credentials === undefined) {
     return {
       nodes: fromUrl?.nodes ?? [],
-      readLogin: () => completeLogin(fromUrl?.user, password),
-      readTls: tlsFromVariables(fromUrl?.tls !== undefined),
+      login: await completeLogin(fromUrl?.user, password),
+      tls: tlsFromVariables(fromUrl?.tls !== undefined),
     };
   }
   const { nodes, user } = readBundleOptions(credentials);
+  const readLogin = () => `${fromUrl?.user ?? user} ${password ?? readBundleFile(credentials, 'password').trimEnd()}`;
   const pem = join(credentials, 'client.pem');
   return {
     nodes: fromUrl?.nodes ?? nodes,
-    readLogin: async () => ({
-      user: fromUrl?.user ?? user,
-      password: password ?? readBundleFile(credentials, 'password').trimEnd(),
-    }),
-    readTls: () => readApplicationTls({ ca: join(credentials, 'ca.crt'), cert: pem, key: pem }),
+    login: new LoginSource(rereading([join(credentials, 'password')], readLogin)),
+    tls: loadTls({ ca: join(credentials, 'ca.crt'), cert: pem, key: pem }),
   };
+}
+
+function loadTls(files: Parameters<typeof readApplicationTls>[0]): () => ConnectionOptions {
+  return rereading(Object.values(files), () => readApplicationTls(files));
 }
 
 function parseCommandUrl(url: string): ReturnType<typeof parseUrl> {
@@ -66,11 +67,11 @@ function parseCommandUrl(url: string): ReturnType<typeof parseUrl> {
   }
 }
 
-async function completeLogin(user: string | undefined, urlPassword: string | undefined): Promise<Login | null> {
+async function completeLogin(user: string | undefined, urlPassword: string | undefined): Promise<ServerLogin | null> {
   const password = urlPassword ?? (process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined);
-  if (user !== undefined && password !== undefined) return { user, password };
+  if (user !== undefined && password !== undefined) return `${user} ${password}`;
   const file = readPathVariable('RAFTKV_AUTH_FILE');
-  const login = file === undefined ? null : await readLogin(file);
+  const login = file === undefined ? null : await loadLogin(file);
   if (password === undefined && (user === undefined || user === login?.user)) return login;
   throw new RaftkvError(
     'CONFIG_INVALID',
@@ -79,12 +80,12 @@ async function completeLogin(user: string | undefined, urlPassword: string | und
   );
 }
 
-function tlsFromVariables(isRequired: boolean): ApplicationAccess['readTls'] {
+function tlsFromVariables(isRequired: boolean): ApplicationAccess['tls'] {
   const ca = readPathVariable('RAFTKV_TLS_CA');
   const cert = readPathVariable('RAFTKV_TLS_CLIENT_CERT');
   const key = readPathVariable('RAFTKV_TLS_CLIENT_KEY');
   if (!isRequired && (ca ?? cert ?? key) === undefined) return null;
-  return () => readApplicationTls({ ca, cert: cert ?? key, key: key ?? cert });
+  return loadTls({ ca, cert: cert ?? key, key: key ?? cert });
 }
 
 function readBundleOptions(directory: string): { readonly nodes: string[]; readonly user: string } {

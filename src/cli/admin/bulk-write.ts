@@ -3,6 +3,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { createSender, type GracefulSender } from '../../client/nodes/failover.ts';
 import { onFirstInterruption } from '../terminal/signals.ts';
 import { withAnyNode } from './any-node.ts';
+import { credentialSettingsOf } from './client-access.ts';
 import { createVerifyingDial } from './cluster-check.ts';
 import { readStats, type ServerAccess } from './text-connection.ts';
 
@@ -15,11 +16,9 @@ const NODE_TIMEOUT_MS = 3_000;
 
 /** @param onSession receives the name of each client session, which is empty if the cluster offers none */
 export function connectNodes(nodes: readonly ServerAccess[], onSession?: (session: string) => void): GracefulSender {
-  const [{ tls, login } = { tls: null, login: null }] = nodes;
   return createSender({
     nodes: nodes.map(({ address }) => address),
-    tls,
-    login,
+    ...credentialSettingsOf(nodes),
     timeoutMs: TARGET_TIMEOUT_MS,
     nodeTimeoutMs: NODE_TIMEOUT_MS,
     clock: systemClock,

@@ -1,20 +1,21 @@
-import { hostAndPort } from '../../base/addresses.ts';
-import type { ClientOptions } from '../../client/api.ts';
+import type { ConnectionOptions } from 'node:tls';
+import type { ClientSettings } from '../../client/nodes/connection.ts';
 import type { Config } from '../../config/schema.ts';
-import { identityCheck, readOperatorLogin } from './admin-client.ts';
+import { identityCheck, loadOperatorLogin } from './admin-client.ts';
 import { createVerifiers } from './cluster-check.ts';
+import { currentLogin, rereading, switchLogin } from './credentials.ts';
 import type { StatusTarget } from './node-status.ts';
 import type { ServerAccess } from './text-connection.ts';
 
 /** Derives the addresses and credentials for the nodes' client ports from the cluster configuration. */
 
-/** Like `loadClientOptions`, for commands that speak the memcached protocol without the client library. */
+/** @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID */
 export async function loadNodeAccess(
   config: Config,
   nodes: readonly StatusTarget[] = config.nodes,
 ): Promise<ServerAccess[]> {
-  const { user, password, tls = null } = await loadClientOptions(config, nodes);
-  const login = user === undefined ? null : `${user} ${password}`;
+  const login = config.authFile === undefined ? null : await loadOperatorLogin(config.authFile);
+  const tls = await loadClientTls(config, nodes);
   const verifierOf = createVerifiers(config);
   return nodes.map((node) => ({
     address: { host: node.host, port: node.clientPort },
@@ -24,27 +25,25 @@ export async function loadNodeAccess(
   }));
 }
 
-/**
- * Returns the options that the client library needs to reach the cluster: the addresses, plus any certificate and
- * password that the client ports require.
- * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
- */
-export async function loadClientOptions(
+async function loadClientTls(
   config: Config,
-  nodes: readonly StatusTarget[] = config.nodes,
-): Promise<Pick<ClientOptions, 'nodes' | 'user' | 'password' | 'tls'>> {
-  const { tls, authFile } = config;
-  const access = {
-    nodes: nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort)),
-    ...(authFile !== undefined && (await readOperatorLogin(authFile))),
-  };
-  if (tls === undefined || tls.clients === 'plain') return access;
-  const { readClientTls } = await import('../../config/tls-files.ts');
+  nodes: readonly StatusTarget[],
+): Promise<(() => ConnectionOptions) | null> {
+  const { tls } = config;
+  if (tls === undefined || tls.clients === 'plain') return null;
+  const { operatorTlsPaths, readClientTls } = await import('../../config/tls-files.ts');
+  const checkServerIdentity = identityCheck(config.cluster, [...new Set([...config.nodes, ...nodes])]);
+  return rereading(operatorTlsPaths(tls, config), () => ({ ...readClientTls(tls, config), checkServerIdentity }));
+}
+
+/** Gives the client library the credentials of `nodes`, which all have the same. */
+export function credentialSettingsOf(
+  nodes: readonly ServerAccess[],
+): Pick<ClientSettings, 'tls' | 'login' | 'switchLogin'> {
+  const [{ tls, login } = { tls: null, login: null }] = nodes;
   return {
-    ...access,
-    tls: {
-      ...readClientTls(tls, config),
-      checkServerIdentity: identityCheck(config.cluster, [...new Set([...config.nodes, ...nodes])]),
-    },
+    tls: typeof tls === 'function' ? async () => tls() : tls,
+    login: login === null ? null : async () => currentLogin(login) ?? '',
+    switchLogin: (refused) => switchLogin(login, refused),
   };
 }

@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { hostAndPort } from '../../base/addresses.ts';
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { formatCountWithNoun } from '../../base/format.ts';
 import { unquote } from '../../base/user-input.ts';
-import type { ConnectOptions } from '../../client/api.ts';
 import { parseAddress } from '../../client/arguments.ts';
 import { type AssembledClient, assembleClient } from '../../client/client.ts';
 import { readEnvironment } from '../../config/load.ts';
@@ -19,7 +19,7 @@ import {
   PATH_VARIABLES,
   readPathVariable,
 } from './application-access.ts';
-import { loadClientOptions, loadNodeAccess } from './client-access.ts';
+import { credentialSettingsOf, loadNodeAccess } from './client-access.ts';
 import { loadClientConfig } from './client-config.ts';
 import { createNameVerifier, createVerifyingDial, verifyCluster } from './cluster-check.ts';
 import type { ServerAccess } from './text-connection.ts';
@@ -37,7 +37,6 @@ export interface ClientTarget {
   /** Without a configuration, this is the first address until a node has reported the name. */
   readonly cluster: string;
   readonly nodes: readonly ServerAccess[];
-  readonly clientOptions: ConnectOptions;
   /** The variables with which a child process selects the same cluster, from any directory. */
   readonly environment: NodeJS.ProcessEnv;
 }
@@ -58,7 +57,6 @@ export async function loadClientTarget(options: TargetOptions): Promise<ClientTa
     config,
     cluster: config.cluster,
     nodes: await loadNodeAccess(config),
-    clientOptions: { ...(await loadClientOptions(config)), discovery: false },
     environment: { ...absolutePathVariables(), [isImplicit ? OUTER_CONFIG_VARIABLE : 'RAFTKV_CONFIG']: config.file },
   };
 }
@@ -97,9 +95,7 @@ async function loadApplicationTarget(source: ApplicationSource): Promise<ClientT
   for (const warning of readEnvironment(process.env).warnings) printWarning(warning);
   for (const name of source.credentials === undefined ? [] : ['RAFTKV_PASSWORD', ...PATH_VARIABLES])
     if (process.env[name]) printWarning(`environment: ${name} has no effect with a credentials directory`);
-  const { nodes, readLogin, readTls } = loadApplicationAccess(source);
-  const login = await readLogin();
-  const access = { tls: readTls?.() ?? null, login: login && `${login.user} ${login.password}` };
+  const { nodes, ...access } = await loadApplicationAccess(source);
   const verifier = createNameVerifier();
   return {
     config: null,
@@ -111,11 +107,6 @@ async function loadApplicationTarget(source: ApplicationSource): Promise<ClientT
       address: parseAddress(node),
       verify: (server) => verifier.verify(server, node),
     })),
-    clientOptions: {
-      nodes,
-      ...(login && { user: login.user, password: async () => (await readLogin())?.password ?? '' }),
-      ...(readTls && { tls: readTls }),
-    },
     environment: {
       ...absolutePathVariables(),
       RAFTKV_CONFIG: undefined,
@@ -137,13 +128,19 @@ interface ClientUse {
 
 /** Verifies the nodes and creates a client. @throws RaftkvError WRONG_CLUSTER */
 export async function openClient(
-  { config, nodes, clientOptions }: ClientTarget,
+  { config, nodes }: ClientTarget,
   { timeoutMs, isOperator }: ClientUse,
 ): Promise<AssembledClient> {
   await verifyCluster(nodes);
   // Without a configuration, the library's own check keeps the client with one cluster, and it can discover members.
-  const network = config === null ? { isOperator } : { isOperator, dial: createVerifyingDial(nodes) };
-  return assembleClient({ ...clientOptions, timeoutMs }, systemClock, systemRandom, { ...network, onWatchSkipped });
+  const discovery = config === null;
+  const options = { nodes: nodes.map(({ address }) => hostAndPort(address.host, address.port)), discovery, timeoutMs };
+  return assembleClient(options, systemClock, systemRandom, {
+    ...credentialSettingsOf(nodes),
+    ...(!discovery && { dial: createVerifyingDial(nodes) }),
+    isOperator,
+    onWatchSkipped,
+  });
 }
 
 function onWatchSkipped(count: number): void {

@@ -6,6 +6,7 @@ import type { Config } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { printError } from '../terminal/output.ts';
 import { describeServer, loadOperatorAccess, readCheckedStatus, requestAdmin } from './admin-client.ts';
+import { currentOf } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
 import { failureOf, NOT_A_NODE, NodeFailure, WRONG_CLUSTER_REMEDY } from './node-failure.ts';
 import type { StatusTarget } from './node-status.ts';
@@ -199,6 +200,6 @@ export function createVerifyingDial(nodes: readonly ServerAccess[]): (address: S
   return (address) => {
     const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);
     if (node === undefined) throw new RaftkvError('INVARIANT_BROKEN', `${address.host} is not a configured node`);
-    return holdUntilVerified(openSocket(node, node.tls), node);
+    return holdUntilVerified(openSocket(node, currentOf(node.tls)), node);
   };
 }

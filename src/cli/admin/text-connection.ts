@@ -6,6 +6,7 @@ import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
 import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
 import { keyText } from '../terminal/output.ts';
+import { type Current, currentLogin, currentOf, type ServerLogin, switchLogin } from './credentials.ts';
 import { TLS_REFUSED } from './node-failure.ts';
 import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from './silence.ts';
 
@@ -14,9 +15,9 @@ import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from './silence.ts';
 /** The address and credentials of a server's client port. */
 export interface ServerAccess {
   readonly address: NodeAddress;
-  readonly tls: ConnectionOptions | null;
+  readonly tls: Current<ConnectionOptions> | null;
   /** `user password`, for a server that requires a login. */
-  readonly login: string | null;
+  readonly login: ServerLogin | null;
   /**
    * Checks that the server belongs to the configured cluster. Absent for a server named on the command line.
    * @throws RaftkvError WRONG_CLUSTER, or any error of `TextConnection.send`
@@ -79,18 +80,19 @@ interface ConnectOptions {
  * Connects, logs in if the server requires it, and runs the cluster check if `access` has one.
  * @throws RaftkvError WRONG_CLUSTER, or any error of `TextConnection.send`
  */
-export async function connectServer(
-  access: ServerAccess,
-  { signal, isQuiet = false }: ConnectOptions = {},
-): Promise<TextConnection> {
+export async function connectServer(access: ServerAccess, options: ConnectOptions = {}): Promise<TextConnection> {
+  const { signal, isQuiet = false } = options;
   const server = openConnection(access, isQuiet);
   signal?.addEventListener('abort', server.close);
+  const login = currentLogin(access.login);
   try {
-    await logInIfRequired(server, access);
+    await logInIfRequired(server, access, login);
     await access.verify?.(server);
     return server;
   } catch (error) {
     server.close();
+    const isRefused = error instanceof RaftkvError && error.code === 'ACCESS_REFUSED';
+    if (isRefused && !signal?.aborted && switchLogin(access.login, login)) return connectServer(access, options);
     throw error;
   }
 }
@@ -103,7 +105,7 @@ export const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 export const LOGIN_KEY = 'login';
 
 /** The harmless request. After `mn login`, a node that admits anonymous clients requires the login too. */
-export function loginProbe(login: string | null): string {
+export function loginProbe(login: ServerLogin | null): string {
   return login === null ? 'version' : 'mn login';
 }
 
@@ -118,8 +120,8 @@ export function loginRequest(login: string): string {
   return `set ${LOGIN_KEY} 0 0 ${token.length}\r\n${token}\r\n`;
 }
 
-async function logInIfRequired(server: TextConnection, access: ServerAccess): Promise<void> {
-  const { address, login } = access;
+async function logInIfRequired(server: TextConnection, access: ServerAccess, login: string | null): Promise<void> {
+  const { address } = access;
   const loginError = (message: string) => new RaftkvError('ACCESS_REFUSED', message, remediesFor(access).login);
   const endpoint = hostAndPort(address.host, address.port);
   const request = async (text: string) => {
@@ -170,7 +172,7 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
   let tlsMistake: string | null = null;
-  const socket = openSocket({ address }, tls);
+  const socket = openSocket({ address }, currentOf(tls));
   const fail = (error: unknown) => {
     failure ??= error;
     socket.destroy();

@@ -29,17 +29,15 @@ const NEW_SNAPSHOT_TIMEOUTS: Timeouts = { ...STORED_SNAPSHOT_TIMEOUTS, firstMsMa
 /**
  * Creates a source that starts with the configured nodes and then tracks the membership, so it keeps working after
  * members are replaced or moved.
- * @param currentAccess called for each survey, so that it can return reloaded credentials
  */
 export function createClusterSource(
   config: Config,
-  currentAccess: () => OperatorAccess,
+  access: OperatorAccess,
   onReports?: (reports: readonly NodeReport[]) => void,
 ): Source {
   let reports: readonly NodeReport[] = [];
   return {
     async survey() {
-      const access = currentAccess();
       reports = await discoverMembers(config, access, reports);
       onReports?.(reports);
       return surveyOf(access, reports);

@@ -33,7 +33,7 @@ export async function surveyCluster(config: Config, leaderWaitMs = LEADER_WAIT_M
   const onReports = (received: readonly NodeReport[]) => {
     reports = received;
   };
-  const source = createClusterSource(config, () => access, onReports);
+  const source = createClusterSource(config, access, onReports);
   const startedAtMs = Date.now();
   const survey = await surveyAfterElection(source, systemClock, leaderWaitMs);
   // Without a leader, the few nodes that respond may be the ones with wrong clocks.

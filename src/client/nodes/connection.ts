@@ -55,6 +55,8 @@ export interface ClientSettings {
   readonly tls: ConnectionOptions | (() => Promise<ConnectionOptions>) | null;
   /** `user password`, or null for none. It is sent only to nodes that require a login. */
   readonly login: string | (() => Promise<string>) | null;
+  /** Called with a login that a node has refused. True means that `login` now gives another, so calls can retry. */
+  readonly switchLogin?: (refused: string) => boolean;
   /** The longest time to wait for a response before failing over. */
   readonly nodeTimeoutMs: number;
   /** The timeout of a call, including all retries. */
@@ -160,6 +162,7 @@ export class Connection<Request> {
   #hasNodeId = false;
   #hasAnswered = false;
   #hasCertificate = false;
+  #sentLogin = '';
   #isStreamIdle = false;
   #closeInfo: CloseInfo | null = null;
   #cancelDrainTimeout = () => {};
@@ -458,6 +461,7 @@ export class Connection<Request> {
   }
 
   #logIn(login: string): void {
+    this.#sentLogin = login;
     this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
   }
 
@@ -473,7 +477,8 @@ export class Connection<Request> {
     const reason = reasonOfReply(line);
     const message = describeReply(line);
     if (reason !== undefined || line.startsWith('SERVER_ERROR')) this.#close('rejected', message, reason);
-    else if (line.startsWith('CLIENT_ERROR') && this.#state !== 'identifying') this.#close('login-refused', message);
+    else if (line.startsWith('CLIENT_ERROR') && this.#state !== 'identifying')
+      this.#close(this.#settings.switchLogin?.(this.#sentLogin) ? 'rejected' : 'login-refused', message);
     else this.#close('not-raftkv', `the server is not a raftkv node: it answered ${previewValue(line)}`);
   }
 

@@ -13,7 +13,7 @@ describe.runIf(platformHas('loopback addresses besides 127.0.0.1'))('member disc
     const cluster = await startCluster({ inProcess: true });
     onTestFinished(() => cluster.stop());
     const { config } = loadConfig({ file: cluster.operatorFile, environment: {} });
-    const source = createClusterSource(config, () => ({ cluster: config.cluster, tls: null, login: null }));
+    const source = createClusterSource(config, { cluster: config.cluster, tls: null, login: null });
     const surveyAll = () =>
       until('a survey of all nodes', async () => {
         const { nodes, leaderTimeMs } = await source.survey();

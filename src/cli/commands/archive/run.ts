@@ -24,14 +24,14 @@ import { openMetricsPort } from './metrics.ts';
  * `raftkv archive run`: archives the cluster in the foreground.
  *
  *   request to stop (see `signals.ts`) → fetch the last entries, finish the open file → exit 0
- *   request to reload → reload the nodes' addresses, the password, the certificates and the log level
+ *   request to reload → reload the nodes' addresses and the log level
  */
 
 /** How long a shutdown waits for the last entries. Whatever is left is fetched after the next start. */
 const DRAIN_MS_MAX = 1_000;
 /** A slower shutdown is hung on the disk. Exiting is safe, because the archive survives a crash at any point. */
 const STOP_MS_MAX = 5_000;
-/** Renewed certificates and changed passwords or addresses are picked up within this time, even without SIGHUP. */
+/** Changed addresses are picked up within this time, even without SIGHUP. */
 const RELOAD_INTERVAL_MS = 60_000;
 
 /** @throws RaftkvError DATA_DIR_LOCKED, PORT_UNAVAILABLE, FORMAT_UNSUPPORTED, file errors; UsageError */
@@ -52,7 +52,7 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
   let stop: (reason: string) => void = () => process.exit(EXIT_OK);
   const reload = () => {
     reloadLogLevel(logger, options);
-    void source.reload();
+    source.reload();
   };
   installSignalHandlers('server', (reason) => stop(reason), reload);
   const lock = await lockArchive(directory, logger);
@@ -78,13 +78,15 @@ export async function archiveRunCommand(options: ArchiveOptions & CommonOptions)
 }
 
 async function createReloadingSource(config: Config, loadNodes: () => Config['nodes'], logger: Logger) {
-  let access = await loadOperatorAccess(config);
+  const access = await loadOperatorAccess(config, (error) =>
+    logger.error({ err: error }, 'cannot reload the credentials; keeping the previous ones'),
+  );
   const connect = (nodes: Config['nodes']) => ({
     nodes,
-    source: createClusterSource({ ...config, nodes }, () => access),
+    source: createClusterSource({ ...config, nodes }, access),
   });
   let current = connect(config.nodes);
-  const reload = async () => {
+  const reload = () => {
     try {
       const nodes = loadNodes();
       // An unchanged file must not discard the addresses that the source has discovered.
@@ -92,13 +94,8 @@ async function createReloadingSource(config: Config, loadNodes: () => Config['no
     } catch (error) {
       logger.error({ err: error }, "cannot reload the nodes' addresses; keeping the previous ones");
     }
-    try {
-      access = await loadOperatorAccess(config);
-    } catch (error) {
-      logger.error({ err: error }, 'cannot reload the credentials; keeping the previous ones');
-    }
   };
-  repeat(systemClock, RELOAD_INTERVAL_MS, reload);
+  repeat(systemClock, RELOAD_INTERVAL_MS, async () => reload());
   return { survey: () => current.source.survey(), reload };
 }
 

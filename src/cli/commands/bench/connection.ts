@@ -4,6 +4,7 @@ import { reasonOf } from '../../../base/errors.ts';
 import { type Failure, reasonOfReply } from '../../../client/nodes/outcomes.ts';
 import { serverNameOf } from '../../../client/nodes/socket.ts';
 import { holdUntilVerified } from '../../admin/cluster-check.ts';
+import { currentLogin, currentOf } from '../../admin/credentials.ts';
 import { LOGIN_REQUIRED, loginProbe, loginRequest, type ServerAccess } from '../../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
@@ -41,7 +42,8 @@ const readBuffer = Buffer.allocUnsafe(256 * 1024);
  * generator, such as copying values.
  */
 export function openLoadConnection(access: ServerAccess, events: ConnectionEvents): LoadConnection {
-  const { address, tls, login } = access;
+  const { address } = access;
+  const tls = currentOf(access.tls);
   let hasSentLogin = false;
   let isReady = false;
   let isLoginRejected = false;
@@ -52,7 +54,8 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
       return;
     }
     const needsLogin = line.startsWith(LOGIN_REQUIRED);
-    if (needsLogin && login !== null && !hasSentLogin) {
+    const login = needsLogin && !hasSentLogin ? currentLogin(access.login) : null;
+    if (login !== null) {
       hasSentLogin = true;
       socket.write(loginRequest(login), 'latin1');
       return;
@@ -94,7 +97,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     socket.destroy();
   });
   // A server at its connection limit accepts and then closes. A reply to the probe proves this connection is usable.
-  socket.write(`${loginProbe(login)}\r\n`);
+  socket.write(`${loginProbe(access.login)}\r\n`);
   return {
     send: (text) => socket.write(text, 'latin1'),
     destroy: () => socket.destroy(),

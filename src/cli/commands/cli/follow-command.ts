@@ -1,6 +1,6 @@
 import { previewValue } from '../../../base/errors.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
-import type { Item, RaftkvClient, Subscription } from '../../../client/api.ts';
+import type { Item, RaftkvClient } from '../../../client/api.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
@@ -8,6 +8,7 @@ import { CommandError } from '../../terminal/exit-codes.ts';
 import { STOP_GRACE_SECONDS } from '../../terminal/options.ts';
 import { EXIT_OK, printWildcardHint } from '../../terminal/output.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
+import { reportOutages } from './follow-output.ts';
 import { itemToJson } from './store-commands.ts';
 
 /**
@@ -22,9 +23,6 @@ export interface FollowJob extends SignalOptions {
   readonly argv: readonly string[];
   readonly environment: NodeJS.ProcessEnv;
 }
-
-/** A subscription is reported if it is disconnected at two checks in a row, which a failover does not cause. */
-const CONNECTION_CHECK_INTERVAL_MS = 5_000;
 
 /** Runs until the process is stopped. @throws CommandError COMMAND_NOT_STARTED; RaftkvError see `Client.follow` */
 export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<number> {
@@ -76,15 +74,4 @@ async function runOnce(job: FollowJob, items: ReadonlyMap<string, Item>, supervi
   } finally {
     input.close();
   }
-}
-
-function reportOutages(subscription: Subscription): NodeJS.Timeout {
-  let failedChecks = 0;
-  return setInterval(() => {
-    const { lastError } = subscription;
-    if (lastError === null && failedChecks > 1) printWarning('reconnected');
-    if (lastError !== null && failedChecks === 1)
-      printWarning(`reconnecting: ${lastError.message} (${lastError.code})`);
-    failedChecks = lastError === null ? 0 : failedChecks + 1;
-  }, CONNECTION_CHECK_INTERVAL_MS);
 }

@@ -1,5 +1,9 @@
 import type { Item, Subscription } from '../../../client/api.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
+import { printWarning } from '../../terminal/command.ts';
+
+/** A subscription is reported if it is disconnected at two checks in a row, which a failover does not cause. */
+const CONNECTION_CHECK_INTERVAL_MS = 5_000;
 
 /**
  * Shows a subscription's changes at the pace of the output's reader. A slow reader gets only the latest state of each
@@ -27,11 +31,28 @@ export async function showChanges(
     }
     isShowing = false;
   };
-  for await (const changes of subscription) {
-    for (const [key, item] of changes) {
-      if (isShowing && item === null && !shownKeys.has(key)) pending.delete(key);
-      else pending.set(key, item);
+  const timer = reportOutages(subscription);
+  try {
+    for await (const changes of subscription) {
+      for (const [key, item] of changes) {
+        if (isShowing && item === null && !shownKeys.has(key)) pending.delete(key);
+        else pending.set(key, item);
+      }
+      if (!isShowing) void showPending();
     }
-    if (!isShowing) void showPending();
+  } finally {
+    clearInterval(timer);
   }
+}
+
+/** Warns while no changes can arrive, until the returned timer is cleared. */
+export function reportOutages(subscription: Subscription): NodeJS.Timeout {
+  let failedChecks = 0;
+  return setInterval(() => {
+    const { lastError } = subscription;
+    if (lastError === null && failedChecks > 1) printWarning('reconnected');
+    if (lastError !== null && failedChecks === 1)
+      printWarning(`reconnecting: ${lastError.message} (${lastError.code})`);
+    failedChecks = lastError === null ? 0 : failedChecks + 1;
+  }, CONNECTION_CHECK_INTERVAL_MS);
 }

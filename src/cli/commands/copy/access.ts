@@ -1,8 +1,9 @@
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
 import { parseAddress } from '../../../client/arguments.ts';
 import type { NodeAddress } from '../../../client/nodes/connection.ts';
-import { identityCheck, readLogin } from '../../admin/admin-client.ts';
+import { identityCheck } from '../../admin/admin-client.ts';
 import type { ClientTarget } from '../../admin/client-target.ts';
+import { currentOf, loadLogin, rereading } from '../../admin/credentials.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { UsageError } from '../../terminal/output.ts';
 
@@ -21,10 +22,10 @@ export async function loadSourceAccess(
   { from, fromAuthFile, fromTls }: SourceOptions,
   target: ClientTarget,
 ): Promise<ServerAccess> {
-  const login = fromAuthFile === undefined ? null : await readLogin(fromAuthFile);
+  const login = fromAuthFile === undefined ? null : await loadLogin(fromAuthFile);
   return {
     address: parseSourceAddress(from),
-    login: login && `${login.user} ${login.password}`,
+    login,
     tls: fromTls === undefined ? null : await sourceTls(fromTls, target),
   };
 }
@@ -40,15 +41,14 @@ function parseSourceAddress(from: string): NodeAddress {
 /**
  * Also accepts this cluster's node certificates, which an older cluster may share and which need not match the host.
  */
-async function sourceTls(fromTls: string | true, { config, nodes }: ClientTarget): Promise<ConnectionOptions> {
-  const { readCaBundle, readClientTls } = await import('../../../config/tls-files.ts');
-  const own = fromTls === true ? {} : { ca: readCaBundle(fromTls) };
-  if (config === null) return { ...nodes[0]?.tls, ...own };
-  if (config.tls === undefined) return own;
-  return {
-    ...readClientTls(config.tls, config),
-    ...own,
-    checkServerIdentity: (host, certificate) =>
-      identityCheck(config.cluster, config.nodes)(host, certificate) && checkServerIdentity(host, certificate),
-  };
+async function sourceTls(fromTls: string | true, { config, nodes }: ClientTarget): Promise<() => ConnectionOptions> {
+  const { operatorTlsPaths, readCaBundle, readClientTls } = await import('../../../config/tls-files.ts');
+  const readOwn = fromTls === true ? () => ({}) : rereading([fromTls], () => ({ ca: readCaBundle(fromTls) }));
+  if (config === null) return () => ({ ...currentOf(nodes[0]?.tls ?? null), ...readOwn() });
+  const { tls } = config;
+  if (tls === undefined) return readOwn;
+  const readCluster = rereading(operatorTlsPaths(tls, config), () => readClientTls(tls, config));
+  const checkEither: typeof checkServerIdentity = (host, certificate) =>
+    identityCheck(config.cluster, config.nodes)(host, certificate) && checkServerIdentity(host, certificate);
+  return () => ({ ...readCluster(), ...readOwn(), checkServerIdentity: checkEither });
 }

@@ -5,6 +5,7 @@ import { KEY_BYTES_MAX } from '../../../kv/operations/batch.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
+import { currentLogin } from '../../admin/credentials.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
@@ -42,7 +43,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   try {
     const target = createTarget(sender, options.overwrite, options.dryRun);
     const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
-    const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
+    const logins = [source, ...nodes].flatMap(({ login }) => currentLogin(login) ?? []);
     const run = await runBulkWrite(async (signal) => {
       if (!options.dryRun)
         await rejectSelfCopy(

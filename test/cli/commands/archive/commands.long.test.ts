@@ -30,7 +30,7 @@ showLogOfFailure(() => cluster);
 const newDirectory = () => join(cluster.folder, `archive-${++archives}`);
 
 function startArchiver(directory: string, bytesMax = 2 ** 30, target = config) {
-  const source = createClusterSource(target, () => ({ cluster: target.cluster, tls: null, login: null }));
+  const source = createClusterSource(target, { cluster: target.cluster, tls: null, login: null });
   const archiver = new Archiver({
     ...{ disk: fileDisk, directory, clusterName: target.cluster, retention: { keepDays: 1, bytesMax } },
     ...{ source, clock: systemClock, logger: silentLogger },

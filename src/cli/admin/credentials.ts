@@ -1,0 +1,125 @@
+import { statSync } from 'node:fs';
+import { fileVersion } from '../../config/text-files.ts';
+import { printError } from '../terminal/output.ts';
+
+/**
+ * A command can outlive its certificates and its password, so each new connection gets what the files contain then.
+ * A file that is missing or half written at that moment must not cost the command credentials that still work.
+ */
+
+/** A fixed value, or a function that returns the current one. */
+export type Current<Value extends object> = Value | (() => Value);
+
+export function currentOf<Value extends object>(value: Current<Value> | null): Value | null {
+  return typeof value === 'function' ? value() : value;
+}
+
+export type OnRereadFailure = (error: Error) => void;
+
+const printRereadFailure: OnRereadFailure = ({ message }) =>
+  printError(`raftkv: warning: ${message}; keeping the previous credentials`);
+
+/**
+ * Calls `read` now, and returns a function that calls it again if one of the files has changed. If that fails, it
+ * reports the error once, and returns the previous result.
+ * @throws whatever the first call of `read` throws
+ */
+export function rereading<Value>(
+  files: readonly (string | undefined)[],
+  read: () => Value,
+  onFailure: OnRereadFailure = printRereadFailure,
+): () => Value {
+  let readVersion = versionOf(files);
+  let value = read();
+  let failure = '';
+  return () => {
+    const version = versionOf(files);
+    if (version === null || version === readVersion) return value;
+    try {
+      value = read();
+      [readVersion, failure] = [version, ''];
+    } catch (error) {
+      if (!(error instanceof Error)) throw error;
+      if (error.message !== failure) onFailure(error);
+      failure = error.message;
+    }
+    return value;
+  };
+}
+
+/** Returns null if one is a pipe or a device, because reading it again could block, or take another's input. */
+function versionOf(files: readonly (string | undefined)[]): string | null {
+  const stats = files.map((file) => (file === undefined ? null : statIfPossible(file)));
+  return stats.some((each) => each?.isFile() === false) ? null : stats.map(fileVersion).join();
+}
+
+function statIfPossible(file: string) {
+  try {
+    return statSync(file);
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * The login, as `user password`, for the next connection. A truncated password looks like a new one, and a new one may
+ * not have reached the nodes yet. So if a node refuses the file's new login, the previous one gets another turn.
+ */
+export class LoginSource {
+  readonly #read: () => string;
+  #inFile: string;
+  #preferred: string;
+  #previous: string | null = null;
+
+  constructor(read: () => string) {
+    this.#read = read;
+    this.#inFile = read();
+    this.#preferred = this.#inFile;
+  }
+
+  /** A user name has no space. */
+  get user(): string {
+    return this.#preferred.slice(0, this.#preferred.indexOf(' '));
+  }
+
+  current(): string {
+    const inFile = this.#read();
+    if (inFile !== this.#inFile) [this.#inFile, this.#previous, this.#preferred] = [inFile, this.#preferred, inFile];
+    return this.#preferred;
+  }
+
+  /** Returns whether `current` now has another login to try. */
+  switchFrom(refused: string): boolean {
+    if (this.current() !== refused) return true;
+    this.#preferred = this.#previous ?? this.#inFile;
+    this.#previous = null;
+    return this.#preferred !== refused;
+  }
+}
+
+/**
+ * Uses the first login of an auth file. Later it stays with that user, wherever its line is, because another user may
+ * lack the permissions and cannot continue the session.
+ * @throws RaftkvError AUTH_FILE_INVALID
+ */
+export async function loadLogin(authFile: string, onFailure?: OnRereadFailure): Promise<LoginSource> {
+  const { readAuthFile } = await import('../../config/auth-file.ts');
+  let user: string | undefined;
+  const read = () => {
+    const { credentials } = readAuthFile(authFile);
+    const login = credentials.find((each) => each.user === user) ?? credentials[0];
+    user ??= login?.user;
+    return Buffer.from(`${login?.user} ${login?.password}`, 'latin1').toString();
+  };
+  return new LoginSource(rereading([authFile], read, onFailure));
+}
+
+/** A fixed login, or one that comes from a file. */
+export type ServerLogin = string | LoginSource;
+
+export const currentLogin = (login: ServerLogin | null): string | null =>
+  login instanceof LoginSource ? login.current() : login;
+
+/** Call this when a node has refused a login. Returns whether another attempt would use a different one. */
+export const switchLogin = (login: ServerLogin | null, refused: string | null): boolean =>
+  login instanceof LoginSource && refused !== null && login.switchFrom(refused);

@@ -1,0 +1,63 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { type LoginSource, loadLogin, rereading } from '../../../src/cli/admin/credentials.ts';
+import { platformHas } from '../../support/platform.ts';
+
+let folder: string;
+let file: string;
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), 'raftkv-credentials-'));
+  file = join(folder, 'users');
+  writeFileSync(file, 'ada:first\n');
+});
+afterEach(() => rmSync(folder, { recursive: true }));
+
+/** Returns the logins that one connection attempt after another sends to a node that accepts only `accepted`. */
+function attempts(login: LoginSource, accepted: string): string[] {
+  const sent = [login.current()];
+  while (sent.at(-1) !== accepted && login.switchFrom(sent.at(-1) ?? '')) sent.push(login.current());
+  return sent;
+}
+
+it('sends a new password at once, for the same user', async () => {
+  const login = await loadLogin(file);
+  writeFileSync(file, 'bob:other\nada:second\n');
+  expect(attempts(login, 'ada second')).toEqual(['ada second']);
+});
+
+it('returns to the old password until the nodes have the new one', async () => {
+  const login = await loadLogin(file);
+  writeFileSync(file, 'ada:second\n');
+  expect(attempts(login, 'ada first')).toEqual(['ada second', 'ada first']);
+  expect(attempts(login, 'ada first')).toEqual(['ada first']);
+  expect(attempts(login, 'ada second')).toEqual(['ada first', 'ada second']);
+});
+
+it('gives up if no password works', async () => {
+  const login = await loadLogin(file);
+  expect(attempts(login, '')).toEqual(['ada first']);
+  writeFileSync(file, 'ada:second\n');
+  expect(attempts(login, '')).toEqual(['ada second', 'ada first', 'ada second']);
+});
+
+it('warns once about a missing file, and reads it when it is back', async () => {
+  const onFailure = vi.fn();
+  const login = await loadLogin(file, onFailure);
+  rmSync(file);
+  expect([login.current(), login.current()]).toEqual(['ada first', 'ada first']);
+  expect(onFailure).toHaveBeenCalledOnce();
+  writeFileSync(file, 'ada:second\n');
+  expect(login.current()).toBe('ada second');
+});
+
+it.runIf(platformHas('FIFOs'))('does not open a pipe again, which would block', () => {
+  const read = vi.fn();
+  const current = rereading([file], read);
+  rmSync(file);
+  execFileSync('mkfifo', [file]);
+  current();
+  expect(read).toHaveBeenCalledOnce();
+});
