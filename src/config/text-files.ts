@@ -1,4 +1,4 @@
-import type { Stats } from 'node:fs';
+import { type Stats, statSync } from 'node:fs';
 import { readFileUpTo } from './bounded-input.ts';
 
 /**
@@ -54,4 +54,12 @@ function describeEncodingError(bytes: Buffer, encoding: string): string {
 /** Changes whenever the file does, including its owner or mode, and if a link or a directory above it is replaced. */
 export function fileVersion(stats: Stats | null): string {
   return stats?.isFile() ? `${stats.ino} ${stats.mtimeMs} ${stats.ctimeMs} ${stats.size}` : `${stats?.ino}`;
+}
+
+export function statIfPossible(path: string): Stats | null {
+  try {
+    return statSync(path);
+  } catch {
+    return null;
+  }
 }

@@ -1,5 +1,4 @@
-import { statSync } from 'node:fs';
-import { fileVersion } from '../../config/text-files.ts';
+import { fileVersion, statIfPossible } from '../../config/text-files.ts';
 import { printError } from '../terminal/output.ts';
 
 /**
@@ -51,14 +50,6 @@ export function rereading<Value>(
 function versionOf(files: readonly (string | undefined)[]): string | null {
   const stats = files.map((file) => (file === undefined ? null : statIfPossible(file)));
   return stats.some((each) => each?.isFile() === false) ? null : stats.map(fileVersion).join();
-}
-
-function statIfPossible(file: string) {
-  try {
-    return statSync(file);
-  } catch {
-    return null;
-  }
 }
 
 /**
