@@ -1,4 +1,5 @@
 import { isReaderBehind, waitForReader } from './backpressure.ts';
+import { isBlockingOutput } from './standard-streams.ts';
 
 /** About five million short commands. Without a limit, an endless input would exhaust the memory. */
 const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024;
@@ -12,6 +13,7 @@ export class ReadAheadInput implements AsyncIterable<Buffer> {
   readonly #chunks: Buffer[] = [];
   #unconsumedBytes = 0;
   #hasEnded = false;
+  #isReadingAhead = false;
   #readInFlight: Promise<void> | null = null;
 
   constructor(input: AsyncIterable<Buffer>) {
@@ -29,10 +31,19 @@ export class ReadAheadInput implements AsyncIterable<Buffer> {
   }
 
   async waitForReader(): Promise<void> {
-    const caughtUp = waitForReader().then(() => true);
-    while (isReaderBehind() && !this.#hasEnded && this.#unconsumedBytes < READ_AHEAD_BYTES_MAX)
-      if (await Promise.race([caughtUp, this.#read()])) return;
-    await caughtUp;
+    // Nothing can be read during a blocking write, so the input must have been read before.
+    if (!this.#isReadingAhead && (isReaderBehind() || isBlockingOutput(process.stdout))) void this.#readAhead();
+    await waitForReader();
+  }
+
+  async #readAhead(): Promise<void> {
+    this.#isReadingAhead = true;
+    try {
+      while (!this.#hasEnded && this.#unconsumedBytes < READ_AHEAD_BYTES_MAX) await this.#read();
+      this.#isReadingAhead = false;
+    } catch {
+      // The failed read stays in flight, so the iterator throws its error after the earlier chunks.
+    }
   }
 
   #read(): Promise<void> {

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, startCluster, until } from '../../support/cluster.ts';
 import { HAS_TERMINAL, startInTerminal } from '../../support/terminal.ts';
@@ -84,6 +85,17 @@ describe.runIf(process.platform === 'linux')('a late reader', () => {
     const script = `{ yes 'get ${'k'.repeat(100)}' | head -n 10000; touch written; } | raftkv cli |
       { until [ -e written ]; do sleep 0.05; done; wc -c >&2; }`;
     await expect.poll(startScript(script).errors).toBe(`${10_000 * (VALUE.length + 1)}\n`);
+  });
+
+  it('gets them on a socket too, as from `spawn` in Node.js', async () => {
+    await cluster.command('cli', 'set', 'k'.repeat(100), VALUE);
+    const child = spawn(process.execPath, [BIN, 'cli'], { env: environment() });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    // The answers to the first commands are short, so the test does not depend on how fast this process writes.
+    const script = `${'incr counted\n'.repeat(50)}${`get ${'k'.repeat(100)}\n`.repeat(10_000)}`;
+    child.stdin.end(script);
+    await expect.poll(() => child.stdin.writableFinished).toBe(true);
+    expect((await text(child.stdout)).split(`${VALUE}\n`)).toHaveLength(10_001);
   });
 
   it.each(['cli watch', 'changes'])('of `%s` shares a socket whose other writers can still wait', async (command) => {
