@@ -147,6 +147,11 @@ describe.each([
     await kill([2]);
     const warning = hasSnapshot ? /has data of an earlier cluster/ : /cannot confirm the cluster of that data/;
     expect(await verify(2)).toMatch(warning);
+    const [intact, { latest, otherClusters }] = [(await verifyAsJson(1)).latest, await verifyAsJson(2)];
+    const old = latest ?? otherClusters[0];
+    expect([intact.clusterConfirmed, old.clusterConfirmed]).toEqual([true, false]);
+    expect(Date.parse(old.lastWriteAt)).toBeLessThan(Date.parse(intact.lastWriteAt));
+    expect(await verify(1)).toContain(`the last write was at ${intact.lastWriteAt}`);
     const recovered = await recover(2);
     expect(recovered).toMatch(warning);
     expect(recovered).toContain('a new cluster with 2 items');

@@ -18,7 +18,7 @@ import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { DAMAGED_DIRECTORY } from '../../storage/damaged.ts';
-import { copyAsJson, describeOtherCluster, describeUnconfirmedCluster } from '../files/data-copies.ts';
+import { copyAsJson, describeOrigin, describeOtherCluster } from '../files/data-copies.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -221,13 +221,13 @@ function notesOf({ directory, damagedDirectory, meta, log, latest, ofOtherCluste
     if (isSetAside || meta === null || latest.index !== log?.lastIndex || latest.term !== log.lastTerm)
       notes.push(`the node's intact data ends with entry ${latest.index} of term ${latest.term}`);
     if (isSetAside) notes.push(`that data is in ${latest.directory}; keep it, because \`raftkv recover\` needs it`);
-    notes.push(...describeUnconfirmedCluster(latest, meta));
+    notes.push(...describeOrigin(latest, meta));
   }
   if (!isSetAside && damagedDirectory !== null) notes.push(`files that the node set aside are in ${damagedDirectory}`);
   return [...notes, ...ofOtherClusters.map((copy) => `${describeOtherCluster(copy)}, which does not count here`)];
 }
 
-function verdictOf({ directory, findings, latest, ofOtherClusters }: VerifyReport): string {
+function verdictOf({ directory, damagedDirectory, findings, latest }: VerifyReport): string {
   if (findings.some(({ fault }) => fault !== null)) {
     return (
       'Nothing was changed. If a majority of the nodes is intact, this node repairs itself when it starts. Otherwise, `raftkv recover` continues with the ' +
@@ -235,9 +235,9 @@ function verdictOf({ directory, findings, latest, ofOtherClusters }: VerifyRepor
     );
   }
   if (latest !== null && latest.directory !== directory)
-    return "The current files are intact, but lack the node's latest data. Compare nodes by the entry and term in the note.";
-  if (latest === null && ofOtherClusters.length > 0)
-    return 'The current files are intact, but the node has no data of its cluster. Prefer any node that has some.';
+    return 'The current files are intact, but the node has set aside later data. Compare nodes by the notes.';
+  if (latest === null && damagedDirectory !== null)
+    return 'The current files are intact, but the node has no usable data of its cluster. Prefer any node that has some.';
   return 'All files are intact.';
 }
 
@@ -248,6 +248,7 @@ function describeAsJson(report: VerifyReport): string {
   );
   const shown = snapshots.map(({ configuration: _, ...snapshot }) => snapshot);
   const ok = parts.every((part) => part.ok);
-  const copies = { latest: latest && copyAsJson(latest), otherClusters: ofOtherClusters.map(copyAsJson) };
+  const otherClusters = ofOtherClusters.map((copy) => copyAsJson(copy, meta));
+  const copies = { latest: latest && copyAsJson(latest, meta), otherClusters };
   return jsonText({ directory, ok, parts, meta, snapshots: shown, log, ...copies, damagedDirectory });
 }

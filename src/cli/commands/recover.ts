@@ -14,7 +14,7 @@ import type { Disk } from '../../storage/disk/disk.ts';
 import { checkOwnership, WAL_DIRECTORY } from '../../storage/meta.ts';
 import { findInterruptedRepairSegment } from '../../storage/segments/files.ts';
 import { bootstrapSettings } from '../files/bootstrap-settings.ts';
-import { describeOtherCluster, describeUnconfirmedCluster } from '../files/data-copies.ts';
+import { describeOrigin, describeOtherCluster } from '../files/data-copies.ts';
 import { type CommonOptions, requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { promptForLine } from '../terminal/prompt.ts';
@@ -88,7 +88,7 @@ async function chooseSource(config: Config, id: number, view: Disk): Promise<Sou
   const copy = latest ?? (isBeingRepaired ? { ...NO_DATA, directory } : ofOtherClusters.at(-1));
   if (copy === undefined) throw noUsableDataError(directory);
   const notes = [
-    ...(latest === null ? [] : describeUnconfirmedCluster(latest, meta)),
+    ...(latest === null ? [] : describeOrigin(latest, meta)),
     ...ofOtherClusters.map((other) =>
       other === copy
         ? `WARNING: ${describeOtherCluster(other)}. It is used because the node has no data of its current cluster`

@@ -8,26 +8,33 @@ import type { MetaContent } from '../../storage/meta.ts';
 const describeId = ({ clusterId }: DataCopy) =>
   clusterId === NO_CLUSTER ? 'no cluster id' : `cluster id ${clusterId}`;
 
-const describeLastWrite = ({ timeMs }: DataCopy) =>
-  timeMs === 0 ? 'no writes' : `last write at ${formatTime(timeMs)}`;
-
 export function describeOtherCluster(copy: DataCopy): string {
-  return `${copy.directory} has data of an earlier cluster (${describeId(copy)}, ${describeLastWrite(copy)})`;
+  const lastWrite = copy.timeMs === 0 ? 'no writes' : `last write at ${formatTime(copy.timeMs)}`;
+  return `${copy.directory} has data of an earlier cluster (${describeId(copy)}, ${lastWrite})`;
 }
 
-/** Returns the warnings for a copy that only the operator can tell from an earlier cluster's. */
-export function describeUnconfirmedCluster(copy: DataCopy, meta: MetaContent | null): string[] {
-  if (copy.clusterId !== NO_CLUSTER && copy.clusterId === meta?.clusterId) return [];
+/** Otherwise only the operator can tell the copy from an earlier cluster's. */
+function isClusterConfirmed({ clusterId }: DataCopy, meta: MetaContent | null): boolean {
+  return clusterId !== NO_CLUSTER && clusterId === meta?.clusterId;
+}
+
+/** Returns what the operator needs to compare nodes whose cluster ids differ or are unknown. */
+export function describeOrigin(copy: DataCopy, meta: MetaContent | null): string[] {
+  const lastWrite = copy.timeMs === 0 ? [] : [`the last write was at ${formatTime(copy.timeMs)}`];
+  if (isClusterConfirmed(copy, meta)) return lastWrite;
   return [
-    `meta cannot confirm the cluster of that data (${describeId(copy)}, ${describeLastWrite(copy)})`,
-    'if the cluster was restored or recovered after that, prefer a node with a later write',
+    ...lastWrite,
+    `meta cannot confirm the cluster of that data (${describeId(copy)})`,
+    'if the cluster was restored or recovered after that write, prefer a node with a later one',
   ];
 }
 
-export function copyAsJson({ directory, clusterId, index, term, timeMs }: DataCopy): object {
+export function copyAsJson(copy: DataCopy, meta: MetaContent | null): object {
+  const { directory, clusterId, index, term, timeMs } = copy;
   return {
     directory,
     clusterId,
+    clusterConfirmed: isClusterConfirmed(copy, meta),
     lastIndex: index,
     lastTerm: term,
     lastWriteAt: timeMs === 0 ? null : formatTime(timeMs),

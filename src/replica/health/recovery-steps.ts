@@ -21,7 +21,10 @@ export function recoverySteps(verifyCommands: readonly string[]): RecoveryStep[]
     },
     { text: "On each node's machine, see where its data ends:", commands: verifyCommands },
     {
-      text: 'Recover from the node with the highest term, then the highest entry. Writes that it lacks are lost:',
+      text:
+        'Recover from the node with the highest term, then the highest entry. If the cluster was ever restored or ' +
+        'recovered, and the cluster ids differ or are missing, take the latest write instead. Writes that the node ' +
+        'lacks are lost:',
       commands: ['raftkv recover --force-new-cluster --id ID'],
     },
   ];
