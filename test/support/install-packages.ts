@@ -18,7 +18,7 @@ export function npmEnvironment(): NodeJS.ProcessEnv {
  * Pins indirect dependencies, which exact versions leave floating: npm ignores whatever was published later. Move this
  * date when a test needs a newer package.
  */
-const PUBLISHED_BEFORE = '2026-12-29';
+const PUBLISHED_BEFORE = '2026-12-31';
 
 /**
  * Makes `folder` a project with packages that are not dev dependencies. If npm cannot install them, it returns false,
