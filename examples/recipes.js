@@ -131,14 +131,15 @@ export async function openNearCache(store, prefix) {
 }
 
 export async function readCached(store, key, load) {
-  const item = await store.getItem(key);
+  const item = await store.getItem(key).catch(console.error);
+  if (item === undefined) return load();
   if (item !== null && item.value.length > 0) return JSON.parse(item.value.toString());
   // Add an empty placeholder. If the row changes during the load,
   // the placeholder is deleted, and `cas` does not store the stale value.
   if (item === null) await store.add(key, '', { ttlSeconds: 60 }).catch(console.error);
-  const placeholder = await store.getItem(key);
+  const placeholder = await store.getItem(key).catch(console.error);
   const value = await load();
-  if (placeholder === null || value === undefined) return value;
+  if (!placeholder || value === undefined) return value;
   await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 }).catch(console.error);
   return value;
 }
