@@ -1,21 +1,24 @@
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it, onTestFinished, type TestContext } from 'vitest';
+import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
-import { installPackages } from '../support/install-packages.ts';
+import {
+  createProject,
+  installedVersion,
+  nitroPackages,
+  PATIENCE_MS,
+  readRecipe,
+  startNitro,
+} from './recipe-project.ts';
 
 /**
  * Runs the recipes of docs/guides/caching-and-rate-limiting.md for the libraries that wrap Keyv. Each runs in an empty
  * project with the guide's own install command, because that command decides which Keyv the library gets.
  */
 
-const ROOT = resolve(import.meta.dirname, '../..');
-const GUIDE = readFileSync(join(ROOT, 'docs/guides/caching-and-rate-limiting.md'), 'utf8');
-/** These expire only if something hangs, however busy the machine is. */
-const PATIENCE_MS = 120_000;
+/** Expires only if something hangs, however busy the machine is. */
 const TEST_MS_MAX = 600_000;
 const PRICE = { value: 5, currency: 'EUR' };
 
@@ -27,23 +30,6 @@ beforeAll(async () => {
   await untilHighestLevel(cluster);
 }, TEST_MS_MAX);
 afterAll(() => cluster?.stop());
-
-async function createProject(packages: string[], skip: TestContext['skip']): Promise<string> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  skip(!(await installPackages(folder, packages, { type: 'module' })), `npm cannot install ${packages[0]} here`);
-  for (const name of ['package.json', 'dist'])
-    cpSync(join(ROOT, name), join(folder, 'node_modules/raftkv', name), { recursive: true });
-  return folder;
-}
-
-/** Changes only the recipe's TTL, which must not end on a slow machine. */
-function readRecipe(heading: string) {
-  const section = GUIDE.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
-  const [, packages = '', code = ''] =
-    /^npm install (.*)\n```\n\n```js\n([\s\S]*?)^```$/m.exec(section) ?? expect.fail(`no recipe for ${heading}`);
-  return { packages: packages.split(' '), code: code.replaceAll('60_000', '3_600_000') };
-}
 
 /**
  * Runs `application`, which exports `result`. It can import the recipe as `recipe.js`, and a copy with another
@@ -70,8 +56,7 @@ async function run(heading: string, ending: string, application: string, skip: T
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   const { stdout } = await promisify(execFile)(process.execPath, ['main.js'], { cwd: folder });
   // What goes wrong with Keyv 6 depends on the calls and options, so a recipe can pass with it by luck.
-  const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/keyv/package.json'), 'utf8'));
-  expect.soft(version, 'the installed Keyv').toMatch(/^5\./);
+  expect.soft(installedVersion(folder, 'keyv'), 'the installed Keyv').toMatch(/^5\./);
   return JSON.parse(stdout);
 }
 
@@ -148,35 +133,15 @@ it('got requests once, keeps namespaces apart and sets TTLs', { timeout: TEST_MS
   });
 });
 
-const USE_NITRO = `
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import { listener } from './.output/server/index.mjs';
-
-const server = createServer(listener);
-await once(server.listen(0, '127.0.0.1'), 'listening');
-const response = await fetch('http://127.0.0.1:' + server.address().port);
-process.stdout.write(await response.text(), () => process.exit());
-`;
-
-it("a built Nitro server stores its data with the guide's configuration", { timeout: TEST_MS_MAX }, async ({
-  skip,
-}) => {
-  const [, storage = ''] = /`nitro.config.ts`.*`(storage: .*)`/.exec(GUIDE) ?? expect.fail('no recipe for Nitro');
-  const nodes = `nodes: ${JSON.stringify(cluster.addresses)}, timeoutMs: ${PATIENCE_MS}`;
-  const folder = await createProject(['nitropack@2.14.0'], skip);
-  mkdirSync(join(folder, 'routes'));
-  const files = {
-    'nitro.config.ts': `export default { preset: 'node-listener', ${storage.replace(/nodes: \[.*\]/, nodes)} };`,
-    'routes/index.js': `export default defineEventHandler(async () => {
-      await useStorage('data').setItem('tea', ${JSON.stringify(PRICE)});
-      return useStorage('data').getItem('tea');
-    });`,
-    'main.js': USE_NITRO,
-  };
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
-  const node = (...args: string[]) => promisify(execFile)(process.execPath, args, { cwd: folder });
-  await node('node_modules/nitropack/dist/cli/index.mjs', 'build');
-  expect(JSON.parse((await node('main.js')).stdout)).toEqual(PRICE);
-  expect((await cluster.command('cli', 'keys', 'data:')).stdout).toBe('data:tea\n');
-});
+it.for([2, 3] as const)(
+  "a built Nitro %i server stores its data with the guide's configuration",
+  { timeout: TEST_MS_MAX },
+  async (major, { skip }) => {
+    const folder = await createProject(nitroPackages(major), skip);
+    const routes = { index: `await data.setItem('tea', ${JSON.stringify(PRICE)}); return data.getItem('tea');` };
+    await cluster.command('cli', 'delete', 'data:tea');
+    const server = await startNitro(folder, major, routes, { nodes: cluster.addresses, timeoutMs: PATIENCE_MS });
+    expect(JSON.parse((await server.send('/')).text)).toEqual(PRICE);
+    expect((await cluster.command('cli', 'keys', 'data:')).stdout).toBe('data:tea\n');
+  },
+);
