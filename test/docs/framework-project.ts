@@ -28,8 +28,8 @@ export const INSTALL_ARGUMENTS = [
   'rxjs@7.8.2',
 ];
 
-/** Serves each framework on its own port, and prints the ports. */
-const SERVERS = `
+/** Serves each framework on its own port, and prints the ports. On SIGTERM, it stops them and runs `shutdown`. */
+const serversWith = (shutdown: string) => `
 import { once } from 'node:events';
 import type { AddressInfo, Server } from 'node:net';
 import rateLimit from '@fastify/rate-limit';
@@ -49,8 +49,10 @@ import { store } from './store.js';
 
 const host = '127.0.0.1';
 const portOf = (server: Server) => (server.address() as AddressInfo).port;
+const servers: Server[] = [];
 async function listen(fetch: (request: Request) => unknown) {
   const server = serve({ fetch, hostname: host, port: 0 });
+  servers.push(server);
   await once(server, 'listening');
   return portOf(server);
 }
@@ -104,14 +106,21 @@ const auth = betterAuth({
   secondaryStorage,
 });
 
-// Opens the client's session, so that the next log entries are hits.
-await store.delete('nothing');
+process.once('SIGTERM', async () => {
+  for (const server of servers) server.close();
+  await Promise.all([nest.close(), fastify.close(), scoped.close()]);
+  ${shutdown};
+});
+
+// Opens the client's session, so that the next log entries are hits. It retries, because TIMEOUT_MS can be short.
+while ((await store.delete('nothing').catch(() => null)) === null);
 console.log('ports', JSON.stringify({
   Hono: await listen(hono.fetch),
   NestJS: portOf(await nest.listen(0, host)),
   Fastify: portOf(fastify.server),
   'Fastify with scopes': portOf(scoped.server),
   'Better Auth': await listen(auth.handler),
+  'Better Auth without limits': await listen(betterAuth({ ...auth.options, rateLimit: { enabled: false } }).handler),
 }));
 `;
 
@@ -141,6 +150,18 @@ console.log(JSON.stringify(spans.map(({ name, status, attributes, parentSpanCont
 })));
 `;
 
+const TRACED_FAILURES = `
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
+import { store } from './store.js';
+import './tracing.js';
+
+const exporter = new InMemorySpanExporter();
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+await store.set('secret-key', 'x'.repeat(Number(process.argv[2]))).catch(() => {});
+await Promise.allSettled([store.get('secret-key'), store.close()]);
+console.log(JSON.stringify(exporter.getFinishedSpans().map(({ name, status, attributes }) => ({ name, ...status, ...attributes }))));
+`;
+
 /** A Next.js route whose module runs for leader, and stores `version` when it is elected. */
 export const schedulerRoute = (version: string) => `
 import { once } from 'node:events';
@@ -156,12 +177,12 @@ export const GET = () => new Response('${version}');
 
 const FILES = {
   'package.json': '{ "type": "module" }',
-  'servers.ts': SERVERS,
   'traced-requests.ts': TRACED_REQUESTS,
   'last-second.ts': `import { secondaryStorage } from './auth.js';
     import { store } from './store.js';
     for (const ttl of [0, -1, 0.5, undefined]) await secondaryStorage.set(String(ttl), 'session', ttl);
     await store.close();`,
+  'traced-failures.ts': TRACED_FAILURES,
   'jobs-user.ts': `import { enqueue } from './jobs.js';
     import { store } from './store.js';
     await store.transact(async (transaction) => enqueue(transaction, 'mail', { order: 7 }));`,
@@ -201,14 +222,21 @@ export function writeFile(folder: string, name: string, text: string): void {
   writeFileSync(join(folder, name), text);
 }
 
-/** Changes only the guide's addresses, and its windows and timeout, which must not end on a slow machine. */
-export function writeProject(folder: string, addresses: readonly string[]): void {
+/**
+ * Changes only the guide's addresses, and its windows and timeout, which must not end on a slow machine. The variable
+ * `TIMEOUT_MS` shortens the timeout for an outage.
+ */
+export function writeProject(folder: string, addresses: readonly string[], shutdown: string): void {
   const guide = readFileSync(join(root, 'docs/guides/frameworks.md'), 'utf8')
     .replaceAll('60_000', '3_600_000')
-    .replace(/'raftkv:\/\/.*?'/, `'raftkv://${addresses.join()}', { timeoutMs: 120_000 }`);
+    .replace(
+      /'raftkv:\/\/.*?'/,
+      `'raftkv://${addresses.join()}', { timeoutMs: Number(process.env['TIMEOUT_MS'] ?? 120_000) }`,
+    );
   for (const [, name = '', code = ''] of guide.matchAll(/^```tsx?\n\/\/ (.*)\n([\s\S]*?)^```$/gm))
     writeFile(folder, name, code);
   for (const [name, text] of Object.entries(FILES)) writeFile(folder, name, text);
+  writeFile(folder, 'servers.ts', serversWith(shutdown));
   cpSync(join(root, 'examples/jobs.js'), join(folder, 'jobs.js'));
   // Through a symlink, the declarations would find this repository's dev dependencies.
   for (const name of ['package.json', 'dist'])

@@ -1,13 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connect, type RaftkvClient } from '../../src/client/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { installPackages } from '../support/install-packages.ts';
 import { INSTALL_ARGUMENTS, schedulerRoute, writeFile, writeProject } from './framework-project.ts';
+import { duringOutage, OUTAGE_TIMEOUT_MS, readGuide, shutdownOf } from './recipe-project.ts';
 
 /** Compiles the code of docs/guides/frameworks.md, and runs it with the real frameworks and the built package. */
 
@@ -33,7 +34,7 @@ beforeAll(async () => {
   cluster = await startCluster();
   await untilHighestLevel(cluster);
   store = connect({ nodes: cluster.addresses, timeoutMs: PATIENCE.timeout });
-  writeProject(folder, cluster.addresses);
+  writeProject(folder, cluster.addresses, shutdownOf(readGuide('frameworks')));
   compilerOutput = (await start('node_modules/typescript/bin/tsc', '-p', 'strict.json').exited).output;
   ports = await Promise.all(
     [0, 1].map(() =>
@@ -54,10 +55,13 @@ beforeEach(async ({ skip }) => {
   await store.deleteAll('', { allowEmptyPrefix: true });
 });
 
+const start = (...args: string[]) => startWith({}, args);
+const startImpatient = (...args: string[]) => startWith({ TIMEOUT_MS: `${OUTAGE_TIMEOUT_MS}` }, args);
+
 /** Runs Node.js in its own process group, so that `stop` also ends the workers of Next.js. */
-function start(...args: string[]) {
+function startWith(variables: NodeJS.ProcessEnv, args: string[]) {
   const env = { PATH: process.env['PATH'], HOME: folder, TMPDIR: folder, NO_COLOR: '1', NEXT_TELEMETRY_DISABLED: '1' };
-  const child = spawn(process.execPath, args, { cwd: folder, env, detached: true });
+  const child = spawn(process.execPath, args, { cwd: folder, env: { ...env, ...variables }, detached: true });
   let output = '';
   for (const stream of [child.stdout, child.stderr])
     stream.on('data', (text) => {
@@ -73,7 +77,12 @@ function start(...args: string[]) {
     await vi.waitUntil(() => pattern.test(output) || child.exitCode !== null, PATIENCE);
     return pattern.exec(output)?.[1] ?? expect.fail(output);
   };
-  return { exited, stop, find, output: () => output };
+  const terminate = async () => {
+    child.kill('SIGTERM');
+    await vi.waitUntil(() => child.exitCode !== null || child.signalCode !== null, PATIENCE);
+    return child.signalCode ?? child.exitCode;
+  };
+  return { exited, stop, terminate, find, output: () => output };
 }
 
 /** Uses a new connection, because the server may be closing an idle one. */
@@ -117,21 +126,33 @@ async function killLeaderDuring<Result>(work: () => Promise<Result>): Promise<Re
 
 it('compiles under strict TypeScript', () => expect(compilerOutput).toBe(''));
 
-it.each([
+const LIMITED_ROUTES = [
   ['Hono', '/ok'],
   ['NestJS', '/ok'],
   ['Fastify', '/ok'],
   ['Better Auth', '/api/auth/ok'],
-])('%s admits 10 of 100 concurrent requests across two processes and a leader kill', async (framework, path) => {
-  const responses = await killLeaderDuring(() =>
-    Promise.all(Array.from({ length: 100 }, (_, i) => send(portOf(framework, i), path))),
-  );
-  expect(responses.map(({ status }) => status).sort()).toEqual([...Array(10).fill(200), ...Array(90).fill(429)]);
-  const items = [...(await store.list('')).values()];
-  expect(items).toMatchObject([{ value: Buffer.from('100'), ttlSeconds: expect.any(Number) }]);
-  for (const { headers } of responses.filter(({ status }) => status === 429))
-    expect(Number(headers.get('retry-after') ?? headers.get('x-retry-after'))).toBeCloseTo(3600, -3);
-});
+] as const;
+
+async function startImpatientServers() {
+  const servers = startImpatient('compiled/servers.js');
+  onTestFinished(servers.stop);
+  const own: Record<string, number> = JSON.parse(await servers.find(/ports (.*)\n/));
+  return { ...servers, ports: own };
+}
+
+it.each(LIMITED_ROUTES)(
+  '%s admits 10 of 100 concurrent requests across two processes and a leader kill',
+  async (framework, path) => {
+    const responses = await killLeaderDuring(() =>
+      Promise.all(Array.from({ length: 100 }, (_, i) => send(portOf(framework, i), path))),
+    );
+    expect(responses.map(({ status }) => status).sort()).toEqual([...Array(10).fill(200), ...Array(90).fill(429)]);
+    const items = [...(await store.list('')).values()];
+    expect(items).toMatchObject([{ value: Buffer.from('100'), ttlSeconds: expect.any(Number) }]);
+    for (const { headers } of responses.filter(({ status }) => status === 429))
+      expect(Number(headers.get('retry-after') ?? headers.get('x-retry-after'))).toBeCloseTo(3600, -3);
+  },
+);
 
 it.each(['NestJS', 'Fastify'])('%s accepts a window below one second', async (framework) => {
   expect((await send(portOf(framework), '/short')).status).toBe(200);
@@ -186,6 +207,28 @@ describe('Better Auth', () => {
     expect((await call(0, 'get-session', { cookie })).text).toBe('null');
   });
 
+  it('fails a sign-up whose session is too large, and no other', async () => {
+    const json = { name: 'x'.repeat(2 ** 20), email: 'large@example.org', password: 'password' };
+    const responses = await Promise.all([call(0, 'sign-up/email', { json }), signUp('small@example.org')]);
+    expect(responses.map(({ status }) => status)).toEqual([500, 200]);
+  });
+
+  it('reports an outage from revokeSession, but not from signOut', async () => {
+    const { headers, text } = await signUp('alan@example.org');
+    const cookie = headers.get('set-cookie')?.split(';')[0] ?? '';
+    // The rate limiter would fail these requests first.
+    const port = (await startImpatientServers()).ports['Better Auth without limits'];
+    const revocation = { cookie, json: { token: JSON.parse(text).token } };
+    await duringOutage(cluster, async () => {
+      expect((await send(port, '/api/auth/revoke-session', revocation)).status).toBeGreaterThanOrEqual(400);
+      expect((await send(port, '/api/auth/sign-out', { cookie, json: {} })).status).toBe(200);
+    });
+    expect((await call(0, 'get-session', { cookie })).text).toContain('alan@example.org');
+    expect((await call(0, 'revoke-session', revocation)).status).toBe(200);
+    expect((await call(0, 'get-session', { cookie })).text).toBe('null');
+    expect((await call(0, 'sign-out', { cookie, json: {} })).status).toBe(200);
+  });
+
   it('stores a session in its last second, and lets it expire', async () => {
     expect(await start('compiled/last-second.js').exited).toEqual({ code: 0, output: '' });
     await expect.poll(async () => [...(await store.list('')).keys()], PATIENCE).toEqual(['auth:undefined']);
@@ -218,14 +261,44 @@ it("OpenTelemetry gets a span for each call, under its request's span and withou
     expect(JSON.parse(output)).toContainEqual(expect.objectContaining(span));
 });
 
+it('OpenTelemetry gets an error span for a large value, an outage and a shutdown, without the key', async () => {
+  const expectSpans = async ({ exited }: ReturnType<typeof start>, failure: object) => {
+    const { output } = await exited;
+    expect(output).not.toContain('secret-key');
+    expect(JSON.parse(output)).toMatchObject([
+      { name: 'set', code: 2, ...failure },
+      { name: 'get', code: 2, reason: 'CLOSED' },
+    ]);
+  };
+  await expectSpans(start('compiled/traced-failures.js', `${2 ** 20}`), { reason: 'TOO_LARGE' });
+  const outage = { 'error.type': expect.toBeOneOf(['NOT_DONE', 'OUTCOME_UNKNOWN']) };
+  await duringOutage(cluster, () => expectSpans(startImpatient('compiled/traced-failures.js', '1'), outage));
+});
+
+// A write that times out can take effect later, so this comes after the tests that check all keys.
+it('no rate limiter admits a request in an outage, and the servers recover and exit', async () => {
+  const [first, second] = await Promise.all([startImpatientServers(), startImpatientServers()]);
+  await duringOutage(cluster, async () => {
+    for (const [framework, path] of LIMITED_ROUTES)
+      for (const { ports } of [first, second]) expect((await send(ports[framework], path)).status, framework).toBe(500);
+    expect(await first.terminate()).toBe(0);
+  });
+  for (const [framework, path] of LIMITED_ROUTES) {
+    // Attempts that time out can still be counted.
+    const status = async () => (await send(second.ports[framework], path)).status;
+    await expect.poll(status, PATIENCE).toBeOneOf([200, 429]);
+  }
+  expect(await second.terminate()).toBe(0);
+});
+
 describe('Next.js', () => {
-  async function serve(command: 'start' | 'dev') {
-    const server = start(NEXT, command, '--hostname', '127.0.0.1', '--port', '0');
+  async function serve(command: 'start' | 'dev', run = start) {
+    const server = run(NEXT, command, '--hostname', '127.0.0.1', '--port', '0');
     onTestFinished(server.stop);
     const port = await server.find(/127\.0\.0\.1:(\d+)\s/);
     const shows = (path: string, text: string) =>
       expect.poll(async () => (await send(port, path)).text, PATIENCE).toContain(text);
-    return { ...server, shows };
+    return { ...server, port, shows };
   }
 
   it('shows changes of a flag in a production build', async () => {
@@ -237,6 +310,19 @@ describe('Next.js', () => {
       await store.set('flag:banner', banner);
       await shows('/', `<p>${banner}</p>`);
     }
+  });
+
+  it('fails a page in an outage only until it has loaded the flags, and exits', async () => {
+    await store.set('flag:banner', 'sale');
+    const { code, output } = await start(NEXT, 'build').exited;
+    expect(code, output).toBe(0);
+    const { port, shows, terminate } = await serve('start', startImpatient);
+    await duringOutage(cluster, async () => expect((await send(port, '/')).status).toBe(500));
+    await shows('/', '<p>sale</p>');
+    await duringOutage(cluster, async () => {
+      expect((await send(port, '/')).text).toContain('<p>sale</p>');
+      expect(await terminate()).toBe(128 + constants.signals.SIGTERM);
+    });
   });
 
   it('keeps one client and one subscription through hot reloads, and leads with the new code', async () => {
