@@ -37,13 +37,13 @@ export interface NodeCopies {
  */
 export async function surveyNode(disk: Disk, directory: string, { meta, end }: Examination): Promise<NodeCopies> {
   // A node regains its vote only after it has received all data.
-  const isComplete = meta?.lifecycle === 'normal' && end !== null;
+  const isComplete = meta?.lifecycle === 'normal';
   const found: DataCopy[] = [];
   for (const folder of isComplete ? [] : await listDamagedFolders(disk, directory))
     found.push(await surveyCopy(disk, folder, meta?.clusterName));
   const current = end === null ? await surveyCopy(disk, directory, meta?.clusterName) : { ...end, directory };
   found.push({ ...current, clusterId: meta?.clusterId || current.clusterId });
-  const clusterId = found.findLast((copy) => copy.clusterId !== NO_CLUSTER)?.clusterId ?? NO_CLUSTER;
+  const clusterId = meta?.clusterId || (found.findLast(({ index }) => index > 0)?.clusterId ?? NO_CLUSTER);
   const copies = found.filter(({ index }) => index > 0).sort(compareCopies);
   const isOwn = (copy: DataCopy) => mayBelongTo(clusterId, copy, copies);
   return { latest: copies.findLast(isOwn) ?? null, ofOtherClusters: copies.filter((copy) => !isOwn(copy)) };
@@ -51,6 +51,7 @@ export async function surveyNode(disk: Disk, directory: string, { meta, end }: E
 
 /** A copy without a cluster id is a log that starts at entry 1, which a restored cluster never has. */
 function mayBelongTo(clusterId: ClusterId, copy: DataCopy, copies: readonly DataCopy[]): boolean {
+  if (clusterId === NO_CLUSTER) return true;
   if (copy.clusterId !== NO_CLUSTER) return copy.clusterId === clusterId;
   return !copies.some((other) => other.clusterId === clusterId && other.isRestored);
 }

@@ -7,6 +7,7 @@ import { decodeConfiguration } from '../raft/state/configuration.ts';
 import { digestBefore, digestOf, ENTRY_HEADER_BYTES, NO_DIGEST, readEntry } from '../raft/state/entry.ts';
 import type { Entry, HardState } from '../raft/state/types.ts';
 import { decodeHardState } from '../replica/log/hard-state.ts';
+import { DAMAGED_DIRECTORY } from '../storage/damaged.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { META_FILE_NAME, type MetaContent, readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { closeSegment, segmentName, segmentNumbers, wrongClusterError } from '../storage/segments/files.ts';
@@ -83,8 +84,9 @@ export async function examineNode({
   };
   const names = await disk.list(directory);
   const found = await findClusterName(disk, directory);
-  if (found === null && !names.includes(META_FILE_NAME)) throw notDataDirectoryError(directory, names);
-  // Without a cluster name, the directory has only a corrupt meta file, which is reported below.
+  if (found === null && !names.includes(META_FILE_NAME) && !names.includes(DAMAGED_DIRECTORY))
+    throw notDataDirectoryError(directory, names);
+  // Without a cluster name, `meta` is corrupt or missing, which is reported below.
   const clusterName = found ?? '';
   const meta = await runCheck(join(directory, META_FILE_NAME), () => readRequiredMeta(disk, directory));
 

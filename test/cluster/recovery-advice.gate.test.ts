@@ -157,3 +157,21 @@ describe.each([
     expect(recovered).toContain('a new cluster with 2 items');
   });
 });
+
+it("prefers a new cluster's log, which has no cluster id, to a restored cluster's copy", async () => {
+  cluster = await startCluster({ quickElections: true });
+  await write('restored');
+  await kill();
+  await recover(1);
+  remove([1], 'meta');
+  await start([1]);
+  await kill([1]);
+  remove([2, 3], '');
+  for (const name of ['meta', 'wal', 'snapshots']) remove([1], name);
+  await start();
+  await write('first');
+  await write('second');
+  await kill();
+  remove([1], 'meta');
+  expect(await recover(1)).toContain('a new cluster with 2 items');
+});

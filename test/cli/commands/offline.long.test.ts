@@ -747,6 +747,15 @@ describe('raftkv recover --force-new-cluster', () => {
     expect(output).toContain('now forms a new cluster with 4 items');
   });
 
+  it('uses the data that was set aside if nothing else is left', async () => {
+    const directory = await makeNode(1);
+    loseMeta(directory);
+    await setAside(directory, 1);
+    for (const name of ['meta', 'wal', 'snapshots']) rmSync(join(directory, name), { recursive: true });
+    await recoverCommand(options());
+    expect(output).toContain('now forms a new cluster with 4 items');
+  });
+
   it('leaves a log in place whose snapshot is missing', async () => {
     const directory = await makeNode(1);
     rmSync(fileIn(directory, 'snapshots'));

@@ -40,3 +40,8 @@ it('`changes` waits for its reader', () => expectWaiting('changes', '--json', '-
 
 it('`undo --json` waits for its reader', () =>
   expectWaiting('undo', '--prefix', 'k', '--json', '--config', cluster.operatorFile));
+
+it('`log dump` waits for its reader', async () => {
+  await cluster.kill(1, 'SIGTERM');
+  await expectWaiting('log', 'dump', cluster.directory(1), '--json');
+});
