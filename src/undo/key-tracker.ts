@@ -15,7 +15,7 @@ import { exptimeOf, type Target } from './writes.ts';
  * - Any other unselected write since then is a cause of conflict, even if it changed nothing: a logout that finds its
  *   session already flushed still means that the session must stay gone.
  * - The keys of a selected transaction form a group. Transactions that share a key form one group. A
- *   renewal ties no keys together.
+ *   renewal ties no keys together, unless it is named.
  */
 
 export interface Cause extends Pick<Change, 'id' | 'timeMs' | 'user'>, Pick<ItemChange, 'key' | 'operation'> {}
@@ -61,11 +61,15 @@ export class KeyTracker {
     const isNamed = this.#selection.ids?.includes(change.id) ?? false;
     if (isNamed) this.seenIds.add(change.id);
     this.#hasSeenFlush ||= change.kind === 'flush';
-    const isMatch = selectsChange(this.#selection, change) && (isNamed || this.#options.force || !isRenewal(change));
+    const isMatch = selectsChange(this.#selection, change);
     if (!isMatch && this.keys.size === 0) return;
-    const ties = isMatch ? this.#selectedTies(change) : [];
+    const renewed = isMatch && !isNamed ? renewedKeysOf(change) : NO_KEYS;
+    const ties = isMatch ? this.#selectedTies(change, renewed) : [];
     const tiedKeys = new Set(ties.flat());
-    const isSelected = (item: ItemChange) => isMatch && (selectsKey(this.#selection, item) || tiedKeys.has(item.key));
+    const isSelected = (item: ItemChange) =>
+      isMatch &&
+      (this.#options.force || !renewed.has(item.key)) &&
+      (selectsKey(this.#selection, item) || tiedKeys.has(item.key));
     for (const item of change.kind === 'flush' ? this.#flushOfTrackedKeys() : change.redundantWrites) {
       if (!isSelected(item)) this.#preserve(change, item);
       // A rerun with the span as its selection must not take this write for a conflict.
@@ -87,13 +91,13 @@ export class KeyTracker {
   }
 
   /** Returns the sets of keys that must be restored together. A prefix that matches one key selects its whole set. */
-  #selectedTies(change: Change): string[][] {
-    const { kind, commands, items } = change;
-    if (kind !== 'transaction' || this.#options.splitTransactions || isRenewal(change)) return [];
+  #selectedTies({ kind, commands, items }: Change, renewed: ReadonlySet<string>): string[][] {
+    if (kind !== 'transaction' || this.#options.splitTransactions) return [];
     const groups = groupsOfBatch(commands);
     if (groups === null && mayBeUnmarkedBatch(commands)) this.#noteDoubtfulKeys([...items]);
     const matching = new Set([...items].filter((item) => selectsKey(this.#selection, item)).map(({ key }) => key));
-    return (groups ?? [commands.map(({ key }) => key)]).filter((keys) => keys.some((key) => matching.has(key)));
+    const tied = commands.map(({ key }) => key).filter((key) => !renewed.has(key));
+    return (groups ?? [tied]).filter((keys) => keys.some((key) => matching.has(key)));
   }
 
   /**
@@ -158,19 +162,24 @@ export function isAtTarget(item: ItemState | null, target: Target | null, values
   return value.length === target.valueBytes && value === values.read(target.valueOffset, target.valueBytes);
 }
 
+const NO_KEYS: ReadonlySet<string> = new Set();
+
 /**
- * Whether conditional `touch`es postponed an expiration, which is how locks, holds and login sessions are renewed.
- * Reverting them would end items that their owners still rely on. A client renews many unrelated items in one
- * transaction (client/renewals.ts), which also brings back a TTL that someone else has raised.
+ * Returns the keys whose expiration a conditional `touch` has postponed, which is how locks, holds and login sessions
+ * are renewed. Reverting that would end an item that its owner still relies on. A client renews many unrelated items
+ * in one transaction (client/renewals.ts), so each pair of `check` and `touch` counts by itself.
  */
-function isRenewal({ commands, items }: Change): boolean {
+function renewedKeysOf({ commands, items }: Change): ReadonlySet<string> {
   const isPaired = commands.every(({ op, key }, i) =>
     i % 2 === 0 ? op === Op.check && key === commands[i + 1]?.key : op === Op.touch,
   );
-  if (commands.length === 0 || !isPaired) return false;
-  const changed = [...items];
-  if (!changed.every(isTouch)) return false;
-  return changed.length === 0 || changed.some(({ before, after }) => after.expiresAtMs > before.expiresAtMs);
+  if (commands.length === 0 || !isPaired) return NO_KEYS;
+  const keys = new Set(commands.map(({ key }) => key));
+  for (const item of items) {
+    if (!isTouch(item)) return NO_KEYS;
+    if (item.after.expiresAtMs < item.before.expiresAtMs) keys.delete(item.key);
+  }
+  return keys;
 }
 
 /** Merges the groups of two keys, and returns the first key. Moving the smaller group takes O(n log n) in total. */

@@ -173,19 +173,23 @@ describe('planUndo', () => {
       expect(casValues()).toEqual(held);
     });
 
-    it('keeps all of them, although it shortens a TTL that someone had raised', async () => {
-      const { history, held, casValues } = holdAndRenew([{ op: Op.touch, key: 'workers:1', exptime: 3600 }]);
+    it('reverts only the TTL that it has shortened, as if each key had been touched alone', async () => {
+      const { history, held, casValues } = holdAndRenew([{ op: Op.touch, key: 'workers:2', exptime: 3600 }]);
       await undoIn(history, { sinceMs: START_MS + 1 });
-      expect(casValues()).toEqual(held);
+      expect(casValues().slice(0, 2)).toEqual(held.slice(0, 2));
+      expect(history.machine.get('workers:2')?.expiresAtMs).toBe(START_MS + 3_600_000);
     });
 
-    it('stays within the prefix, even if the renewal is forced or named', async () => {
-      const forced = holdAndRenew();
-      await undoIn(forced.history, { prefix: 'config:', sinceMs: START_MS + 1 }, { force: true });
-      expect(valuesOf(forced.history)).toEqual({ 'config:a': 'good', 'workers:1': 'held', 'workers:2': 'held' });
-      const named = holdAndRenew();
-      await undoIn(named.history, { prefix: 'config:', ids: [named.renewalId] });
-      expect(valuesOf(named.history)).toEqual({ 'config:a': 'bad', 'workers:1': 'held', 'workers:2': 'held' });
+    it('stays within the prefix, even with force', async () => {
+      const { history } = holdAndRenew();
+      await undoIn(history, { prefix: 'config:', sinceMs: START_MS + 1 }, { force: true });
+      expect(valuesOf(history)).toEqual({ 'config:a': 'good', 'workers:1': 'held', 'workers:2': 'held' });
+    });
+
+    it('reverts it as a whole transaction if it is named', async () => {
+      const { history, renewalId } = holdAndRenew();
+      await undoIn(history, { prefix: 'config:', ids: [renewalId] });
+      expect(valuesOf(history)).toEqual({ 'config:a': 'bad' });
     });
   });
 
