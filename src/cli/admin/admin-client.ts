@@ -11,6 +11,7 @@ import {
   type Current,
   currentLogin,
   currentOf,
+  type LoginOptions,
   type LoginSource,
   loadLogin,
   type OnRereadFailure,
@@ -67,7 +68,10 @@ export interface AdminRequest extends Timeout {
 export async function loadOperatorAccess(config: Config, onFailure?: OnRereadFailure): Promise<OperatorAccess> {
   const { cluster, tls, authFile } = config;
   const admin = tls?.admin ?? 'plain';
-  const login = authFile === undefined || admin === 'mutual' ? null : await loadOperatorLogin(authFile, onFailure);
+  const login =
+    authFile === undefined || admin === 'mutual'
+      ? null
+      : await loadOperatorLogin(authFile, { keepsUser: false, onFailure });
   const access = { cluster, login, findProjectMismatch: (node: ReachedNode) => findProjectMismatch(config, node) };
   if (tls === undefined || admin === 'plain') return { ...access, tls: null };
   // Imported lazily because the module is slow to load.
@@ -76,10 +80,10 @@ export async function loadOperatorAccess(config: Config, onFailure?: OnRereadFai
 }
 
 /** Returns the first login in the configured `authFile`. @throws RaftkvError AUTH_FILE_INVALID */
-export function loadOperatorLogin(authFile: string, onFailure?: OnRereadFailure): Promise<LoginSource> {
+export function loadOperatorLogin(authFile: string, options: LoginOptions): Promise<LoginSource> {
   const remedy =
     'The nodes require a user and password. Set RAFTKV_AUTH_FILE to a readable file containing one line, user:password.';
-  return loadLogin(authFile, onFailure).catch(rethrowWithRemedy('AUTH_FILE_INVALID', remedy));
+  return loadLogin(authFile, options).catch(rethrowWithRemedy('AUTH_FILE_INVALID', remedy));
 }
 
 /**
@@ -132,7 +136,7 @@ export async function requestAdmin(
     const response = await requestHttp(access, login, node, { ...content, signal });
     if (response.statusCode === 200) return response;
     const rejection = await readRejection(response);
-    if (rejection.status !== 401 || !switchLogin(access.login, login)) throw rejection;
+    if (rejection.kind !== 'ACCESS_REFUSED' || !switchLogin(access.login, login)) throw rejection;
     return await requestAdmin(access, node, { ...content, msMax, signal });
   } catch (error) {
     throw failureOf(error, msMax);

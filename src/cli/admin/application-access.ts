@@ -71,7 +71,7 @@ async function completeLogin(user: string | undefined, urlPassword: string | und
   const password = urlPassword ?? (process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined);
   if (user !== undefined && password !== undefined) return `${user} ${password}`;
   const file = readPathVariable('RAFTKV_AUTH_FILE');
-  const login = file === undefined ? null : await loadLogin(file);
+  const login = file === undefined ? null : await loadLogin(file, { keepsUser: true });
   if (password === undefined && (user === undefined || user === login?.user)) return login;
   throw new RaftkvError(
     'CONFIG_INVALID',

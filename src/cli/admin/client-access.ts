@@ -14,7 +14,7 @@ export async function loadNodeAccess(
   config: Config,
   nodes: readonly StatusTarget[] = config.nodes,
 ): Promise<ServerAccess[]> {
-  const login = config.authFile === undefined ? null : await loadOperatorLogin(config.authFile);
+  const login = config.authFile === undefined ? null : await loadOperatorLogin(config.authFile, { keepsUser: true });
   const tls = await loadClientTls(config, nodes);
   const verifierOf = createVerifiers(config);
   return nodes.map((node) => ({

@@ -1,3 +1,4 @@
+import { RaftkvError } from '../../base/errors.ts';
 import { fileVersion, statIfPossible } from '../../config/text-files.ts';
 import { printError } from '../terminal/output.ts';
 
@@ -46,10 +47,10 @@ export function rereading<Value>(
   };
 }
 
-/** Returns null if one is a pipe or a device, because reading it again could block, or take another's input. */
+/** Returns null if one is a pipe, because opening it again could block. */
 function versionOf(files: readonly (string | undefined)[]): string | null {
   const stats = files.map((file) => (file === undefined ? null : statIfPossible(file)));
-  return stats.some((each) => each?.isFile() === false) ? null : stats.map(fileVersion).join();
+  return stats.some((each) => each?.isFIFO()) ? null : stats.map(fileVersion).join();
 }
 
 /**
@@ -88,19 +89,25 @@ export class LoginSource {
   }
 }
 
-/**
- * Uses the first login of an auth file. Later it stays with that user, wherever its line is, because another user may
- * lack the permissions and cannot continue the session.
- * @throws RaftkvError AUTH_FILE_INVALID
- */
-export async function loadLogin(authFile: string, onFailure?: OnRereadFailure): Promise<LoginSource> {
+export interface LoginOptions {
+  /**
+   * Stay with the first user, wherever its line is later. This is for the client port, where another user could not
+   * continue the session, or renew its locks.
+   */
+  readonly keepsUser: boolean;
+  readonly onFailure?: OnRereadFailure | undefined;
+}
+
+/** Uses the first login of an auth file. @throws RaftkvError AUTH_FILE_INVALID */
+export async function loadLogin(authFile: string, { keepsUser, onFailure }: LoginOptions): Promise<LoginSource> {
   const { readAuthFile } = await import('../../config/auth-file.ts');
-  let user: string | undefined;
+  let keptUser: string | undefined;
   const read = () => {
-    const { credentials } = readAuthFile(authFile);
-    const login = credentials.find((each) => each.user === user) ?? credentials[0];
-    user ??= login?.user;
-    return Buffer.from(`${login?.user} ${login?.password}`, 'latin1').toString();
+    const login = readAuthFile(authFile).credentials.find(({ user }) => user === (keptUser ?? user));
+    if (login === undefined)
+      throw new RaftkvError('AUTH_FILE_INVALID', `the authFile ${authFile} no longer has this command's user`);
+    if (keepsUser) keptUser = login.user;
+    return Buffer.from(`${login.user} ${login.password}`, 'latin1').toString();
   };
   return new LoginSource(rereading([authFile], read, onFailure));
 }

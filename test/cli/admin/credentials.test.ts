@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { devNull, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { type LoginSource, loadLogin, rereading } from '../../../src/cli/admin/credentials.ts';
@@ -23,13 +23,33 @@ function attempts(login: LoginSource, accepted: string): string[] {
 }
 
 it('sends a new password at once, for the same user', async () => {
-  const login = await loadLogin(file);
+  const login = await loadLogin(file, { keepsUser: true });
   writeFileSync(file, 'bob:other\nada:second\n');
   expect(attempts(login, 'ada second')).toEqual(['ada second']);
 });
 
+it('keeps its login, with a warning, if the file has only other users', async () => {
+  const onFailure = vi.fn();
+  const login = await loadLogin(file, { keepsUser: true, onFailure });
+  writeFileSync(file, 'bob:other\n');
+  expect(attempts(login, '')).toEqual(['ada first']);
+  expect(onFailure).toHaveBeenCalledOnce();
+});
+
+it('follows the first line to another user, if it has no session to keep', async () => {
+  const login = await loadLogin(file, { keepsUser: false });
+  writeFileSync(file, 'bob:other\nada:first\n');
+  expect(login.current()).toBe('bob other');
+});
+
+it('rereads a file although an unused path is not a file', () => {
+  const current = rereading([file, folder, devNull], () => readFileSync(file, 'utf8'));
+  writeFileSync(file, 'changed');
+  expect(current()).toBe('changed');
+});
+
 it('returns to the old password until the nodes have the new one', async () => {
-  const login = await loadLogin(file);
+  const login = await loadLogin(file, { keepsUser: true });
   writeFileSync(file, 'ada:second\n');
   expect(attempts(login, 'ada first')).toEqual(['ada second', 'ada first']);
   expect(attempts(login, 'ada first')).toEqual(['ada first']);
@@ -37,7 +57,7 @@ it('returns to the old password until the nodes have the new one', async () => {
 });
 
 it('gives up if no password works', async () => {
-  const login = await loadLogin(file);
+  const login = await loadLogin(file, { keepsUser: true });
   expect(attempts(login, '')).toEqual(['ada first']);
   writeFileSync(file, 'ada:second\n');
   expect(attempts(login, '')).toEqual(['ada second', 'ada first', 'ada second']);
@@ -45,7 +65,7 @@ it('gives up if no password works', async () => {
 
 it('warns once about a missing file, and reads it when it is back', async () => {
   const onFailure = vi.fn();
-  const login = await loadLogin(file, onFailure);
+  const login = await loadLogin(file, { keepsUser: true, onFailure });
   rmSync(file);
   expect([login.current(), login.current()]).toEqual(['ada first', 'ada first']);
   expect(onFailure).toHaveBeenCalledOnce();

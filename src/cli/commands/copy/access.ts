@@ -22,7 +22,7 @@ export async function loadSourceAccess(
   { from, fromAuthFile, fromTls }: SourceOptions,
   target: ClientTarget,
 ): Promise<ServerAccess> {
-  const login = fromAuthFile === undefined ? null : await loadLogin(fromAuthFile);
+  const login = fromAuthFile === undefined ? null : await loadLogin(fromAuthFile, { keepsUser: true });
   return {
     address: parseSourceAddress(from),
     login,
