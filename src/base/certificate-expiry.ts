@@ -21,16 +21,21 @@ function parse(pem: Buffer): X509Certificate[] {
 }
 
 /**
- * Like OpenSSL, this prefers a trusted issuer to one that is sent along. A CA that was reissued with the same key can
- * be trusted twice, and the later one then takes over.
+ * Like OpenSSL, this prefers a trusted issuer to one that is sent along, and uses the first that has not expired. So a
+ * reissued CA takes over when its predecessor expires, but not when a CA above the predecessor does.
  */
 function chainExpiryMs(signed: X509Certificate, trusted: X509Certificate[], sent: X509Certificate[]): number {
   const ownMs = Date.parse(signed.validTo);
   const isIssuer = (each: X509Certificate) => signed.checkIssued(each) && signed.verify(each.publicKey);
-  if (isIssuer(signed)) return ownMs;
-  const issuers = (trusted.some(isIssuer) ? trusted : sent).filter(isIssuer);
+  const issuers = isIssuer(signed) ? [] : (trusted.some(isIssuer) ? trusted : sent).filter(isIssuer);
   if (issuers.length === 0) return ownMs;
   // CAs may have signed each other, so no certificate is visited twice.
   const unvisited = (all: X509Certificate[]) => all.filter((each) => !issuers.includes(each));
-  return Math.min(ownMs, Math.max(...issuers.map((each) => chainExpiryMs(each, unvisited(trusted), unvisited(sent)))));
+  let worksUntilMs = 0;
+  for (const issuer of issuers) {
+    const issuerMs = Date.parse(issuer.validTo);
+    worksUntilMs = Math.max(worksUntilMs, chainExpiryMs(issuer, unvisited(trusted), unvisited(sent)));
+    if (worksUntilMs < issuerMs) break;
+  }
+  return Math.min(ownMs, worksUntilMs);
 }

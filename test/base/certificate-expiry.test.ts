@@ -32,6 +32,7 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
     issue('ending-root', 'root', 2);
     issue('retired', 'retired', 1);
     issue('intermediate', 'intermediate', 5, ['root', 'root']);
+    issue('cross-signed', 'intermediate', 500, ['retired', 'retired']);
     issue('node', 'node', 300, ['root', 'root']);
     issue('indirect-node', 'node', 300, ['intermediate', 'intermediate']);
   });
@@ -43,6 +44,12 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
     ['an intermediate that is sent along', ['indirect-node', 'intermediate'], ['root'], 'intermediate'],
     ['a trusted intermediate', ['indirect-node'], ['root', 'intermediate'], 'intermediate'],
     ['the root above an intermediate', ['indirect-node', 'intermediate'], ['ending-root'], 'ending-root'],
+    [
+      'the root of the first of two intermediates',
+      ['indirect-node', 'cross-signed', 'intermediate'],
+      ['retired', 'root'],
+      'retired',
+    ],
     ['its own certificate, beside a retired CA', ['node'], ['retired', 'root'], 'node'],
     ['its own certificate, if its CA was reissued', ['node'], ['ending-root', 'root'], 'node'],
   ])('is that of %s', (_, chain, trusted, first) => {
