@@ -47,12 +47,17 @@ export async function showChanges(
 
 /** Warns while no changes can arrive, until the returned timer is cleared. */
 export function reportOutages(subscription: Subscription): NodeJS.Timeout {
-  let failedChecks = 0;
+  let wasDisconnected = false;
+  let reportedCode: string | null = null;
   return setInterval(() => {
     const { lastError } = subscription;
-    if (lastError === null && failedChecks > 1) printWarning('reconnected');
-    if (lastError !== null && failedChecks === 1)
+    if (lastError === null) {
+      if (reportedCode !== null) printWarning('reconnected');
+      reportedCode = null;
+    } else if (wasDisconnected && lastError.code !== reportedCode) {
       printWarning(`reconnecting: ${lastError.message} (${lastError.code})`);
-    failedChecks = lastError === null ? 0 : failedChecks + 1;
+      reportedCode = lastError.code;
+    }
+    wasDisconnected = lastError !== null;
   }, CONNECTION_CHECK_INTERVAL_MS);
 }

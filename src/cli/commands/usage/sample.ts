@@ -66,8 +66,11 @@ export async function sampleActivity(
           warnIfUnreachable(i === 0 ? 'some writes and reads are missing' : 'some reads are missing'),
         ),
       );
+    const startMs = performance.now();
     await Promise.race([countDown(seconds, stop.signal, onProgress), Promise.all(streams)]);
-    return { ...activity.counts(), seconds, nodes: watched.map(({ id }) => id), warnings };
+    // The sample ends early once every node has closed its stream.
+    const sampledSeconds = Math.min(seconds, Math.ceil((performance.now() - startMs) / 1000));
+    return { ...activity.counts(), seconds: sampledSeconds, nodes: watched.map(({ id }) => id), warnings };
   } finally {
     stop.abort();
     for (const server of servers) server.close();
