@@ -68,6 +68,7 @@ const MAY_WRITE_FILES = {
   'cli/commands/cli/history.ts': 'shell history is best effort',
   'cli/terminal/signals.ts': 'opens devices',
   'cli/terminal/standard-streams.ts': 'opens pipes',
+  'cli/terminal/blocking-output.ts': 'writes to the standard streams',
   'config/bounded-input.ts': 'opens files to read them',
 };
 

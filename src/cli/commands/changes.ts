@@ -17,6 +17,7 @@ import {
 import { atReadersPace } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
+import { writeOutputInBackground } from '../terminal/standard-streams.ts';
 
 /** `raftkv changes`: prints the selected changes while the log is replayed. Notes go to standard error. */
 
@@ -36,6 +37,8 @@ export async function changesCommand(
 ): Promise<void> {
   checkSelectors({ ...options, key }, 'warn');
   const source = historyOptionsOf(options, command);
+  // A blocked process could not handle SIGTERM, for which it removes its temporary files.
+  writeOutputInBackground();
   exitWhenOutputCloses();
   await withHistory(source, async (history, progress, { skew }) => {
     const selection = selectionOf(options, skew, key);

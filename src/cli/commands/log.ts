@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
-import { printable } from '../../base/printable.ts';
+import { printable, printableLines } from '../../base/printable.ts';
 import {
   BATCH_HEADER_BYTES,
   CLOCK_BATCH_PROPOSER_ID,
@@ -18,7 +18,9 @@ import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, readClusterLevel } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { DAMAGED_DIRECTORY } from '../../storage/damaged.ts';
+import type { Disk } from '../../storage/disk/disk.ts';
 import { copyAsJson, describeOrigin, describeOtherCluster } from '../files/data-copies.ts';
+import { waitForReader } from '../terminal/backpressure.ts';
 import {
   EXIT_FAILURE,
   EXIT_OK,
@@ -27,10 +29,10 @@ import {
   keyText,
   pluralize,
   print,
-  printData,
+  printBytes,
 } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
-import { isBlockingOutput } from '../terminal/standard-streams.ts';
+import { writeOutputInBackground } from '../terminal/standard-streams.ts';
 
 /** `raftkv log dump` and `raftkv log verify`: read-only inspection of a stopped node's data directory. */
 
@@ -56,6 +58,28 @@ interface CommandSummary {
 
 const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) => [code, name]));
 
+/** A reader that needs longer for one batch is a pager, or has stalled. */
+const READER_WAIT_MS_MAX = 1_000;
+
+/**
+ * `onEntry` cannot wait, but the log is read in batches, and each batch opens its file. The node cannot start until all
+ * is read, so once the reader is late, the rest of the output is kept in memory. Snapshots bound the log's size.
+ */
+function diskPacedByReader(): Disk {
+  let isReaderLate = false;
+  return {
+    ...readOnlyDisk,
+    async open(...args) {
+      if (!isReaderLate) {
+        const timeout = AbortSignal.timeout(READER_WAIT_MS_MAX);
+        await waitForReader(timeout);
+        isReaderLate = timeout.aborted;
+      }
+      return readOnlyDisk.open(...args);
+    },
+  };
+}
+
 /**
  * Prints the log entries.
  * @throws RaftkvError WAL_DAMAGED, after printing the entries that precede the corruption; any error of `examineNode`
@@ -63,9 +87,9 @@ const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) =
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
   exitWhenOutputCloses();
-  // The node cannot start while this command has its lock, so unread output waits in memory. Snapshots bound the log.
-  const deferred: Buffer[] = [];
-  const flush = isBlockingOutput(process.stdout) ? (text: string) => deferred.push(Buffer.from(text)) : printData;
+  writeOutputInBackground();
+  // Unlike strings, buffers do not count toward the heap's limit while they wait for the reader.
+  const flush = (text: string) => printBytes(Buffer.from(printableLines(text)));
   let buffered = '';
   const onEntry = (entry: Entry) => {
     if (entry.index < from || entry.index > to) return;
@@ -75,10 +99,9 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
     buffered = '';
   };
   const { findings } = await withNodeStopped(directory, () =>
-    examineNode({ disk: readOnlyDisk, directory, skipsSnapshotChunks: true, onEntry }),
+    examineNode({ disk: diskPacedByReader(), directory, skipsSnapshotChunks: true, onEntry }),
   );
-  for (const chunk of deferred) printData(chunk.toString());
-  printData(buffered);
+  flush(buffered);
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
   if (fault !== null && fault !== undefined) {
     throw new RaftkvError(

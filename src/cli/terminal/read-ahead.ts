@@ -1,5 +1,5 @@
 import { isReaderBehind, waitForReader } from './backpressure.ts';
-import { isBlockingOutput } from './standard-streams.ts';
+import { isBlockingOutput } from './blocking-output.ts';
 
 /** About five million short commands. Without a limit, an endless input would exhaust the memory. */
 const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024;

@@ -1,16 +1,16 @@
-import { closeSync, constants, fstatSync, openSync, readlinkSync, writeSync } from 'node:fs';
+import { closeSync, constants, fstatSync, openSync, readlinkSync } from 'node:fs';
 import { Socket } from 'node:net';
-import { Writable } from 'node:stream';
 import { isatty } from 'node:tty';
-import { systemErrorCode } from '../../base/file-errors.ts';
 import { thisPlatform } from '../../base/platform.ts';
+import { createBackgroundOutput, createBlockingOutput } from './blocking-output.ts';
 import { isPipe } from './capabilities.ts';
 
 /**
  * Keeps Node.js from changing the standard streams, which other processes may share.
  *
  * Node.js makes a pipe or socket non-blocking for everyone who has it, and their reads and writes then fail. So a pipe
- * is opened again, which gives this process flags of its own. Other output is written with blocking calls.
+ * is opened again, which gives this process flags of its own. Other output is written with blocking calls, which
+ * `writeOutputInBackground` moves to the thread pool.
  */
 
 const STREAMS = [
@@ -18,8 +18,6 @@ const STREAMS = [
   ['stdout', 1],
   ['stderr', 2],
 ] as const;
-/** How long a blocking write waits if another process has made the stream non-blocking. */
-const RETRY_DELAY_MS = 1;
 
 type StreamName = (typeof STREAMS)[number][0];
 
@@ -79,6 +77,16 @@ export function neverBlockOn(...names: StreamName[]): void {
   for (const name of names) Object.assign(process, { [neverBlocksMark(name)]: true });
 }
 
+let writesInBackground = false;
+
+/**
+ * For long output, whose command must keep running while the reader is late. Unlike `neverBlockOn`, this never changes
+ * a shared stream. It is not for a server, because a process cannot exit while one of its threads waits in a write.
+ */
+export function writeOutputInBackground(): void {
+  writesInBackground = true;
+}
+
 /** Undoes `neverBlockOn` before the process dies by a signal. Node.js does so by itself only at an exit. */
 export function restoreBlockingOutput(): void {
   for (const name of ['stdout', 'stderr'] as const) {
@@ -101,8 +109,11 @@ function replaceStream(name: StreamName, fd: number, keepTerminals: () => void):
     if (own !== null) return () => own;
     if (name === 'stdin') return getUsual;
     const blocking = createBlockingOutput(fd);
-    blockingOutputs.add(blocking);
-    return () => (neverBlocksMark(name) in process ? getUsual() : blocking);
+    const background = createBackgroundOutput(fd);
+    return () => {
+      if (neverBlocksMark(name) in process) return getUsual();
+      return writesInBackground && name === 'stdout' ? background : blocking;
+    };
   };
   let getChosen: (() => unknown) | undefined;
   const get = () => {
@@ -126,27 +137,4 @@ function reopenPipe(fd: number): Socket | null {
   } catch {
     return null;
   }
-}
-
-const blockingOutputs = new WeakSet<object>();
-
-/** Whether a write to this pipe or socket stops the whole process until the reader has taken it. */
-export function isBlockingOutput(stream: object): boolean {
-  return blockingOutputs.has(stream);
-}
-
-function createBlockingOutput(fd: number): Writable {
-  return new Writable({
-    write(chunk: Buffer, _, done) {
-      for (let written = 0; written < chunk.length; ) {
-        try {
-          written += writeSync(fd, chunk, written);
-        } catch (error) {
-          if (systemErrorCode(error) !== 'EAGAIN') return done(error as Error);
-          Atomics.wait(new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)), 0, 0, RETRY_DELAY_MS);
-        }
-      }
-      done();
-    },
-  });
 }

@@ -4,6 +4,7 @@ import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, startCluster, until } from '../../support/cluster.ts';
 import { HAS_TERMINAL, startInTerminal } from '../../support/terminal.ts';
@@ -108,6 +109,17 @@ describe.runIf(process.platform === 'linux')('a late reader', () => {
       return output.readableLength > 0 || undefined;
     });
     expect(flags()).toBe(before);
+  });
+
+  it('of `changes` on a socket does not keep it from being terminated', async () => {
+    const child = spawn(process.execPath, [BIN, 'changes'], { env: environment() });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    await expect.poll(() => child.stdout.readableLength).toBeGreaterThanOrEqual(child.stdout.readableHighWaterMark);
+    // Gives the command time to fill the socket. Less time would only make the test miss a blocked process.
+    await sleep(500);
+    child.kill('SIGTERM');
+    await expect.poll(() => child.signalCode).toBe('SIGTERM');
+    child.stdout.destroy();
   });
 });
 

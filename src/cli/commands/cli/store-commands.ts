@@ -17,6 +17,7 @@ import {
   printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
+import { writeOutputInBackground } from '../../terminal/standard-streams.ts';
 import { showChanges } from './follow-output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { describeReplacedFlags } from './replaced-flags.ts';
@@ -278,6 +279,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     note: 'To watch one key or prefix, or to run a command when it changes, use `follow`.',
     async run({ client, show, signal: interrupted }) {
       const signal = AbortSignal.any([interrupted, outputClosed]);
+      // While this process is blocked, the node would skip writes.
+      writeOutputInBackground();
       await client.watch((change) => {
         if (process.stdout.writableLength > WATCH_UNREAD_BYTES_MAX) throw fellBehindError();
         const { timeMs, command, key, status, valueBytes } = change;
@@ -291,7 +294,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
 };
 
-/** `watch` cannot make the writers wait. This much unread output in a pipe, about 100,000 lines, absorbs a burst. */
+/** `watch` cannot make the writers wait. This much unread output, about 100,000 lines, absorbs a burst. */
 const WATCH_UNREAD_BYTES_MAX = 8 * 1024 * 1024;
 
 function fellBehindError(): RaftkvError {
