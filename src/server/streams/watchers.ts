@@ -85,7 +85,7 @@ export class Watchers implements ChangeObserver {
   }
 }
 
-/** The bounded line buffer of one watcher. Lines that do not fit are dropped, and a line in their place says how many. */
+/** The bounded line buffer of one watcher. Lines that do not fit are dropped, and replaced by their count. */
 export class Watch implements Stream {
   readonly allowsRequests = false;
   readonly isMidMessage = false;
