@@ -9,9 +9,10 @@ const CERTIFICATE_PATTERN = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICAT
 const known = new WeakMap<TlsIdentity, number>();
 
 /** Returns milliseconds since the Unix epoch. A trusted CA that has not signed the chain does not count. */
-export function certificateExpiryMs(identity: TlsIdentity): number {
+export function certificateExpiryMs(identity: TlsIdentity, nowMs: number): number {
   const expiryMs =
-    known.get(identity) ?? chainExpiryMs(new X509Certificate(identity.cert), parse(identity.ca), parse(identity.cert));
+    known.get(identity) ??
+    chainExpiryMs(new X509Certificate(identity.cert), parse(identity.ca), parse(identity.cert), nowMs);
   known.set(identity, expiryMs);
   return expiryMs;
 }
@@ -24,7 +25,12 @@ function parse(pem: Buffer): X509Certificate[] {
  * Like OpenSSL, this prefers a trusted issuer to one that is sent along, and uses the first that has not expired. So a
  * reissued CA takes over when its predecessor expires, but not when a CA above the predecessor does.
  */
-function chainExpiryMs(signed: X509Certificate, trusted: X509Certificate[], sent: X509Certificate[]): number {
+function chainExpiryMs(
+  signed: X509Certificate,
+  trusted: X509Certificate[],
+  sent: X509Certificate[],
+  fromMs: number,
+): number {
   const ownMs = Date.parse(signed.validTo);
   const isIssuer = (each: X509Certificate) => signed.checkIssued(each) && signed.verify(each.publicKey);
   const issuers = isIssuer(signed) ? [] : (trusted.some(isIssuer) ? trusted : sent).filter(isIssuer);
@@ -34,8 +40,9 @@ function chainExpiryMs(signed: X509Certificate, trusted: X509Certificate[], sent
   let worksUntilMs = 0;
   for (const issuer of issuers) {
     const issuerMs = Date.parse(issuer.validTo);
-    worksUntilMs = Math.max(worksUntilMs, chainExpiryMs(issuer, unvisited(trusted), unvisited(sent)));
-    if (worksUntilMs < issuerMs) break;
+    const startMs = Math.max(fromMs, worksUntilMs);
+    worksUntilMs = Math.max(worksUntilMs, chainExpiryMs(issuer, unvisited(trusted), unvisited(sent), startMs));
+    if (startMs < issuerMs && worksUntilMs < issuerMs) break;
   }
   return Math.min(ownMs, worksUntilMs);
 }

@@ -33,6 +33,7 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
     issue('retired', 'retired', 1);
     issue('intermediate', 'intermediate', 5, ['root', 'root']);
     issue('cross-signed', 'intermediate', 500, ['retired', 'retired']);
+    issue('outdated', 'intermediate', 3, ['retired', 'retired']);
     issue('node', 'node', 300, ['root', 'root']);
     issue('indirect-node', 'node', 300, ['intermediate', 'intermediate']);
   });
@@ -54,7 +55,7 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
     ['its own certificate, if its CA was reissued', ['node'], ['ending-root', 'root'], 'node'],
   ])('is that of %s', (_, chain, trusted, first) => {
     const identity = { cert: read(chain), ca: read(trusted), key: Buffer.alloc(0) };
-    const expiryMs = certificateExpiryMs(identity);
+    const expiryMs = certificateExpiryMs(identity, Date.now());
     expect(expiryMs).toBe(Date.parse(new X509Certificate(read([first])).validTo));
     writeFileSync(join(folder, 'chain'), identity.cert);
     writeFileSync(join(folder, 'trusted'), identity.ca);
@@ -62,5 +63,16 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
       openssl(`verify -attime ${ms / 1000} -CAfile trusted -untrusted chain chain`);
     expect(verifyAt(expiryMs - 1000)).not.toThrow();
     expect(verifyAt(expiryMs + 1000)).toThrow(/expired/);
+  });
+
+  it('ignores an intermediate that has already expired, although its root ended before it', () => {
+    const cert = read(['indirect-node', 'outdated', 'intermediate']);
+    const identity = { cert, ca: read(['retired', 'root']), key: Buffer.alloc(0) };
+    const endOf = (name: string) => Date.parse(new X509Certificate(read([name])).validTo);
+    const nowMs = endOf('outdated') + 1000;
+    expect(certificateExpiryMs(identity, nowMs)).toBe(endOf('intermediate'));
+    writeFileSync(join(folder, 'chain'), identity.cert);
+    writeFileSync(join(folder, 'trusted'), identity.ca);
+    openssl(`verify -attime ${nowMs / 1000} -CAfile trusted -untrusted chain chain`);
   });
 });

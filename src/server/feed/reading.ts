@@ -111,7 +111,7 @@ export function createMetricsReader(
       members: status?.role === 'leader' ? (parts.replica?.replica.members() ?? null) : null,
       transport: transport?.stats() ?? null,
       clients,
-      certificateExpiryMs: identity && certificateExpiryMs(identity),
+      certificateExpiryMs: identity && certificateExpiryMs(identity, clock.wallMs()),
       // A getter, so that readings taken only for their counters do not query the file system.
       get disk() {
         void refreshDiskSpace();
