@@ -14,7 +14,7 @@ import {
   type SelectionOptions,
   selectionOf,
 } from '../history/selection.ts';
-import { atReadersPace } from '../terminal/backpressure.ts';
+import { atReadersPace, waitForReader } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
 import { writeOutputInBackground } from '../terminal/standard-streams.ts';
@@ -64,7 +64,10 @@ export async function changesCommand(
       printError(describeNoMatch(selection));
       printWildcardHint(key ?? options.prefix);
     }
-    if (selection.untilMs === undefined) warnOfPendingFlush(flushAtMs, 'It is listed once it has fired.');
+    if (selection.untilMs !== undefined || flushAtMs === Number.POSITIVE_INFINITY) return;
+    // With `2>&1`, the warning would overtake the queued rows.
+    await waitForReader(undefined, 0);
+    warnOfPendingFlush(flushAtMs, 'It is listed once it has fired.');
   });
 }
 

@@ -5,7 +5,8 @@ import { createDeferred, onAbort } from '../../base/abort.ts';
 /** Enough to keep a reader busy, and to let a command with little output finish its work without waiting. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
 
-const isBehind = (stream: NodeJS.WriteStream) => stream.writable && stream.writableLength > UNREAD_BYTES_MAX;
+const isBehind = (stream: NodeJS.WriteStream, unreadBytesMax = UNREAD_BYTES_MAX) =>
+  stream.writable && stream.writableLength > unreadBytesMax;
 
 /** Whether `waitForReader` would wait. */
 export const isReaderBehind = (): boolean => isBehind(process.stdout) || isBehind(process.stderr);
@@ -14,9 +15,9 @@ export const isReaderBehind = (): boolean => isBehind(process.stdout) || isBehin
  * Call this between the pieces of an output. Resolves once the readers of stdout and stderr have caught up or closed
  * their pipes, or `signal` is aborted.
  */
-export async function waitForReader(signal?: AbortSignal): Promise<void> {
+export async function waitForReader(signal?: AbortSignal, unreadBytesMax?: number): Promise<void> {
   for (const stream of [process.stdout, process.stderr]) {
-    if (!isBehind(stream) || signal?.aborted) continue;
+    if (!isBehind(stream, unreadBytesMax) || signal?.aborted) continue;
     const { promise, resolve } = createDeferred();
     const removeListener = onAbort(signal, resolve);
     // Unlike `drain`, the callback also follows a failed write.

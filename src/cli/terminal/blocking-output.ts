@@ -1,4 +1,4 @@
-import { writeSync, writev } from 'node:fs';
+import { write, writeSync } from 'node:fs';
 import { Writable } from 'node:stream';
 import { systemErrorCode } from '../../base/file-errors.ts';
 
@@ -32,31 +32,38 @@ export function createBlockingOutput(fd: number): Writable {
   return output;
 }
 
+/** Lines are joined up to this size, because each write is a round trip to the thread pool. */
+const BATCH_BYTES = 256 * 1024;
+
 /** Blocks a thread of the pool instead of the process. Like a pipe, it keeps the unread output in memory. */
 export function createBackgroundOutput(fd: number): Writable {
-  const writeAll = (chunks: readonly Buffer[], done: (error?: Error) => void): void => {
-    if (chunks.length === 0) done();
-    else
-      writev(fd, chunks, (error, written) => {
-        if (error === null) writeAll(withoutFirstBytes(chunks, written), done);
-        else if (error.code === 'EAGAIN') setTimeout(writeAll, RETRY_DELAY_MS, chunks, done);
-        else done(error);
-      });
+  const writeAll = async (chunks: readonly Buffer[]): Promise<void> => {
+    for (const batch of batchesOf(chunks)) {
+      for (let written = 0; written < batch.length; ) written += await writeSome(fd, batch, written);
+    }
   };
   return new Writable({
-    writev(entries, done) {
-      const chunks = entries.map(({ chunk }): Buffer => chunk);
-      writeAll(withoutFirstBytes(chunks, 0), done);
-    },
+    writev: (entries, done) => void writeAll(entries.map(({ chunk }): Buffer => chunk)).then(() => done(), done),
   });
 }
 
-/** Also leaves out empty chunks at the start. */
-function withoutFirstBytes(chunks: readonly Buffer[], count: number): Buffer[] {
-  let rest = count;
-  for (const [i, chunk] of chunks.entries()) {
-    if (rest < chunk.length) return [chunk.subarray(rest), ...chunks.slice(i + 1)];
-    rest -= chunk.length;
+function* batchesOf(chunks: readonly Buffer[]): Generator<Buffer> {
+  let [start, bytes] = [0, 0];
+  for (const [i, { length }] of chunks.entries()) {
+    bytes += length;
+    if (bytes < BATCH_BYTES && i + 1 < chunks.length) continue;
+    yield Buffer.concat(chunks.slice(start, i + 1));
+    [start, bytes] = [i + 1, 0];
   }
-  return [];
+}
+
+/** Resolves with the number of bytes written. */
+function writeSome(fd: number, bytes: Buffer, offset: number): Promise<number> {
+  return new Promise((resolve, reject) => {
+    write(fd, bytes, offset, (error, written) => {
+      if (error === null) resolve(written);
+      else if (error.code === 'EAGAIN') setTimeout(resolve, RETRY_DELAY_MS, 0);
+      else reject(error);
+    });
+  });
 }

@@ -84,7 +84,9 @@ let writesInBackground = false;
  * a shared stream. It is not for a server, because a process cannot exit while one of its threads waits in a write.
  */
 export function writeOutputInBackground(): void {
-  writesInBackground = true;
+  // PID 1 cannot die by a signal instead of exiting, and shares its output with nobody.
+  if (process.pid === 1) neverBlockOn('stdout');
+  else writesInBackground = true;
 }
 
 /** Undoes `neverBlockOn` before the process dies by a signal. Node.js does so by itself only at an exit. */

@@ -24,3 +24,13 @@ it.runIf(platformHas('FIFOs')).each([
   output.write('', () => closeSync(writing));
   expect((await text(new Socket({ fd: reading, writable: false }))) === lines.join('')).toBe(true);
 });
+
+it.runIf(platformHas('POSIX paths'))('gets through more than 2 GiB of queued output', { tags: 'long' }, async () => {
+  const descriptor = openSync('/dev/null', 'w');
+  onTestFinished(() => closeSync(descriptor));
+  const output = createBackgroundOutput(descriptor);
+  const chunk = Buffer.alloc(1024 * 1024);
+  for (let i = 0; i < 2200; i++) output.write(chunk);
+  await new Promise((resolve) => output.end(resolve));
+  expect(output.writableLength).toBe(0);
+});
