@@ -21,11 +21,11 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** The keys are long, so that few writes make much output. */
+/** The keys are long, so that few writes make much output. The values differ, or `changes` would not list them. */
 async function writeKeys(count: number): Promise<void> {
   const client = await cluster.connect(1);
   for (let done = 0; done < count; done += 500) {
-    const set = (_: unknown, i: number) => `ms ${`${i}`.padStart(240, 'k')} 1 q\r\n1\r\n`;
+    const set = (_: unknown, i: number) => `ms ${`${i}`.padStart(240, 'k')} ${`${done}`.length} q\r\n${done}\r\n`;
     await client.request(`${Array.from({ length: 500 }, set).join('')}mn\r\n`);
   }
 }
@@ -117,6 +117,7 @@ describe.runIf(process.platform === 'linux')('a late reader', () => {
     await expect.poll(() => child.stdout.readableLength).toBeGreaterThanOrEqual(child.stdout.readableHighWaterMark);
     // Gives the command time to fill the socket. Less time would only make the test miss a blocked process.
     await sleep(500);
+    expect(child.exitCode, 'the output is more than the socket holds').toBeNull();
     child.kill('SIGTERM');
     await expect.poll(() => child.signalCode).toBe('SIGTERM');
     child.stdout.destroy();
