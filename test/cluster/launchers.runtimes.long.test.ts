@@ -54,6 +54,20 @@ describe.runIf(platformHas('/proc') && AS_PID_1).each([
     process.kill(childOf(command), signal);
     await vi.waitFor(() => expect(command.child.exitCode).toBe(exitCode), PATIENCE);
   });
+
+  it('`changes` exits although nobody reads its output', async () => {
+    const project = await withNode();
+    const item = (_: unknown, i: number) => `{"key":"${`${i}`.padStart(240, 'k')}","value":"x"}\n`;
+    project.write('items.jsonl', Array.from({ length: 20_000 }, item).join(''));
+    expect(await exitCodeOf(project, 'import', 'items.jsonl')).toBe(0);
+    const command = project.start([...(AS_PID_1 ?? []), 'raftkv', 'changes']);
+    command.child.stdout?.pause();
+    await command.waitFor('Listing changes');
+    // Gives the command time to fill the socket. Less time would only make the test miss a blocked process.
+    await setTimeout(1_000);
+    process.kill(childOf(command), signal);
+    await vi.waitFor(() => expect(command.child.exitCode).toBe(exitCode), PATIENCE);
+  });
 });
 
 describe.runIf(platformHas('/proc'))('under npm', () => {

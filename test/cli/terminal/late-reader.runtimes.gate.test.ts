@@ -22,8 +22,8 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 /** The keys are long, so that few writes make much output. The values differ, or `changes` would not list them. */
-async function writeKeys(count: number): Promise<void> {
-  const client = await cluster.connect(1);
+async function writeKeys(count: number, target = cluster): Promise<void> {
+  const client = await target.connect(1);
   for (let done = 0; done < count; done += 500) {
     const set = (_: unknown, i: number) => `ms ${`${i}`.padStart(240, 'k')} ${`${done}`.length} q\r\n${done}\r\n`;
     await client.request(`${Array.from({ length: 500 }, set).join('')}mn\r\n`);
@@ -121,6 +121,19 @@ describe.runIf(process.platform === 'linux')('a late reader', () => {
     child.kill('SIGTERM');
     await expect.poll(() => child.signalCode).toBe('SIGTERM');
     child.stdout.destroy();
+  });
+
+  it('of `changes` on a socket gets the warning of a pending flush after the last row', async () => {
+    const own = await startCluster({ nodes: 1 });
+    onTestFinished(() => own.stop());
+    await writeKeys(2_000, own);
+    await (await own.connect(1)).request('flush_all 86400\r\n');
+    // The shell stays, because Node.js discards the unread output of a child that has exited.
+    const { output } = startScript(`raftkv changes --config "${own.operatorFile}" 2>&1; exec >&-; sleep 600`);
+    await once(output, 'readable');
+    // Gives the command time to queue its rows. Less time would only make the test miss a wrong order.
+    await sleep(1_000);
+    expect((await text(output)).split('\n').at(-2)).toMatch(/^Warning: a delayed flush_all is pending/);
   });
 });
 
