@@ -41,6 +41,8 @@ export interface Platform {
   readonly backlogFactor: number;
   /** Whether a terminal accepts UTF-8 on its descriptor. A Windows console needs `process.stdout` to translate it. */
   readonly hasByteTerminals: boolean;
+  /** How much of a line a terminal is sure to keep while it does the line editing itself. It drops the rest. */
+  readonly terminalLineBytesMax: number;
   /** The syntax of the commands that messages suggest. */
   readonly shell: 'posix' | 'powershell';
   readonly hostsFile: string;
@@ -64,6 +66,7 @@ const UNIX: Platform = {
   hasPreciseTimers: true,
   backlogFactor: 1.5,
   hasByteTerminals: true,
+  terminalLineBytesMax: 1_000,
   shell: 'posix',
   hostsFile: '/etc/hosts',
   temporaryDirectoryVariable: 'TMPDIR',
@@ -76,6 +79,7 @@ const LINUX: Platform = {
   hasDescriptorPaths: true,
   hasAbstractSockets: true,
   backlogFactor: 1,
+  terminalLineBytesMax: 4_095,
 };
 const MACOS: Platform = { ...UNIX, processInfoSource: 'sysctl' };
 const WINDOWS: Platform = {
@@ -95,6 +99,7 @@ const WINDOWS: Platform = {
   hasPreciseTimers: false,
   backlogFactor: 1,
   hasByteTerminals: false,
+  terminalLineBytesMax: 1_000,
   shell: 'powershell',
   // Read on demand, because Deno needs a permission for each environment variable.
   get hostsFile() {

@@ -1,12 +1,13 @@
-import type { Interface, ReadLineOptions } from 'node:readline/promises';
 import { isatty } from 'node:tty';
+import { createDeferred } from '../../base/abort.ts';
+import { openLineEditor, setLine, untilTypeaheadIsRead } from './line-editor.ts';
 
 /** Reads lines that the user types in a terminal. */
 
 const STANDARD_INPUT = 0;
 
 export interface PromptStreams {
-  readonly input: NodeJS.ReadableStream;
+  readonly input: NodeJS.ReadableStream & { readonly isTTY?: boolean };
   readonly output: NodeJS.WritableStream;
 }
 
@@ -20,14 +21,6 @@ export function canPrompt(): boolean {
   return isatty(STANDARD_INPUT) && (process.stdout.isTTY || process.stderr.isTTY);
 }
 
-export function openLineEditor(options: ReadLineOptions): Interface {
-  // Loaded on demand, because most commands never prompt.
-  const editor = process.getBuiltinModule('node:readline/promises').createInterface({ ...options, terminal: true });
-  // After Ctrl-Z and `fg`, node:readline pauses the input, and the process would exit with nothing left to wait for.
-  editor.on('SIGCONT', () => editor.resume());
-  return editor;
-}
-
 /** Asks a question whose default answer is no. */
 export async function confirm(
   question: string,
@@ -36,14 +29,23 @@ export async function confirm(
   return /^\s*y(es)?\s*$/i.test((await ask(`${question} [y/N] `)) ?? '');
 }
 
-/** Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. */
+/**
+ * Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. A whole line may be typed ahead, as programs
+ * do. The start of one is dropped, or else Enter would accept a `y` that was meant for something else.
+ */
 export async function promptForLine(prompt: string, streams = promptStreams()): Promise<string | null> {
-  const editor = openLineEditor({ ...streams, prompt });
-  editor.prompt();
-  for await (const line of editor) {
-    editor.close();
-    return line;
+  const { promise: answered, resolve } = createDeferred<string | null>();
+  const editor = openLineEditor({ ...streams, prompt }, resolve);
+  editor.once('close', () => resolve(null));
+  const early = streams.input.isTTY ? await Promise.race([answered, untilTypeaheadIsRead()]) : undefined;
+  if (early === undefined) {
+    setLine(editor, '');
+    editor.prompt();
+  } else {
+    streams.output.write(early === null ? prompt : `${prompt}${early}\n`);
   }
-  streams.output.write('\n');
-  return null;
+  const answer = await answered;
+  editor.close();
+  if (answer === null) streams.output.write('\n');
+  return answer;
 }

@@ -124,15 +124,17 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   };
   const onFailure = async (line: string, error?: unknown) => {
     if (options.json) printErrorAsJson(error);
-    if (await transaction.handleFailedLine(line))
-      printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
+    if (await transaction.handleFailedLine(line)) reportAbort(transaction);
+  };
+  const onDiscard = async (lines: readonly string[]) => {
+    if (await transaction.handleDiscardedLines(lines)) reportAbort(transaction);
   };
   const run = async () => {
     const ask = canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const { runLines, runShell } = await import('./shell.ts');
     const { hasDetailedExitCodes } = options.invocation;
-    const context = { cluster, hasDetailedExitCodes, keys, onFailure, run: runWith('\n') };
+    const context = { cluster, hasDetailedExitCodes, keys, onFailure, onDiscard, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(standardInput(), forScript(context, transaction));
   };
   try {
@@ -144,6 +146,10 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   } finally {
     client.close();
   }
+}
+
+function reportAbort({ isPending }: ShellTransaction): void {
+  printError(`the transaction is aborted${isPending ? ': commands are skipped until `commit` or `abort`' : ''}`);
 }
 
 /**

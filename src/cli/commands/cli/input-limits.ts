@@ -1,5 +1,8 @@
+import { statSync } from 'node:fs';
+import { isatty } from 'node:tty';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText, countText } from '../../../base/format.ts';
+import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import {
   ITEM_TEXT_BYTES_MAX,
@@ -7,18 +10,39 @@ import {
   readFileUpTo,
   readStreamUpTo,
 } from '../../../config/bounded-input.ts';
+import { printWarning } from '../../terminal/command.ts';
+import { UsageError } from '../../terminal/output.ts';
 import { standardInput } from '../../terminal/standard-input.ts';
 
-/** Refuses input to `raftkv cli` that no cluster could store, with the code that a node would have answered. */
+/** Checks input to `raftkv cli`. What no cluster could store is refused with the code that a node would answer. */
 
 /** @throws RaftkvError REQUEST_REFUSED */
 export function readValueFile(path: string): Buffer {
-  return readFileUpTo(path, LARGEST_ITEM_BYTES) ?? refuseValue(printable(path));
+  const value = readFileUpTo(path, LARGEST_ITEM_BYTES) ?? refuseValue(printable(path));
+  // Such as /dev/stdin or /dev/tty. Other devices are empty or endless.
+  if (statSync(path, { throwIfNoEntry: false })?.isCharacterDevice()) warnOfCutLines(value);
+  return value;
 }
 
-/** A synchronous read would keep PID 1 from handling signals. @throws RaftkvError REQUEST_REFUSED */
+/** A synchronous read would keep PID 1 from handling signals. @throws UsageError; RaftkvError REQUEST_REFUSED */
 export async function readValueFromStdin(): Promise<Buffer> {
-  return (await readStreamUpTo(standardInput(), LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
+  const input = standardInput();
+  const value = (await readStreamUpTo(input, LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
+  if (!input.isTTY) return value;
+  // To its reader, a closed terminal looks like Ctrl-D.
+  if (!isatty(input.fd)) throw new UsageError('the terminal was closed before the value ended, so nothing was stored');
+  warnOfCutLines(value);
+  return value;
+}
+
+/** @param typed what a terminal has delivered while it did the line editing itself */
+export function warnOfCutLines(typed: Buffer): void {
+  const { terminalLineBytesMax: bytesMax } = thisPlatform;
+  const lines = typed.toString('latin1').split('\n');
+  if (lines.some((line) => line.length >= bytesMax))
+    printWarning(
+      `the terminal may have cut a line short after ${countText(bytesMax)} bytes; check the value, and pass long ones with --file or through a pipe`,
+    );
 }
 
 function refuseValue(source: string): never {

@@ -1,15 +1,15 @@
 import { RaftkvError } from '../../../base/errors.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
-import { openLineEditor, promptStreams } from '../../terminal/prompt.ts';
+import { promptStreams } from '../../terminal/prompt.ts';
 import { ReadAheadInput } from '../../terminal/read-ahead.ts';
-import { historyFile, openHistory } from './history.ts';
-import { type QuoteState, quoteStateAfterLine, readWords } from './quoting.ts';
+import { readWords } from './quoting.ts';
 import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
+import { TerminalInput } from './terminal-input.ts';
 import { SkippedLine } from './transaction.ts';
 import { flagsOf, parseRequest, type StoreRequest, warnOfUnusedFlags } from './words.ts';
 
-/** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
+/** Runs the commands of `raftkv cli` one after the other, as `script.ts` or `terminal-input.ts` reads them. */
 
 /** Returns the line that the user enters, or null after Ctrl-C or Ctrl-D. */
 export type Ask = (prompt: string) => Promise<string | null>;
@@ -22,6 +22,8 @@ export interface ShellContext {
   run(request: StoreRequest, signal: AbortSignal, ask?: Ask): Promise<number>;
   /** Called after a line has failed and its error has been printed. */
   onFailure?(line: string, error?: unknown): Promise<void>;
+  /** Called with commands that the user has entered, but that will not run. */
+  onDiscard?(commands: readonly string[]): Promise<void>;
   /** Lists the keys that start with `prefix`, quoted for the shell. May stop early after more than `countMax`. */
   keys(prefix: string, countMax?: number): Promise<string[]>;
 }
@@ -49,58 +51,12 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
 
 /** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
 export async function runShell(context: ShellContext, terminal = promptStreams()): Promise<number> {
-  const history = openHistory(historyFile(process.env));
-  /** The lines entered so far of a command with an unclosed quote. */
-  let pendingInput = '';
-  let quoteState: QuoteState = 'space';
-  const shell = openLineEditor({
-    ...terminal,
-    history: history.lines,
-    completer: (line: string) => completeLine(line, context.keys),
-  });
-  const prompt = () => {
-    shell.setPrompt(pendingInput === '' ? `${context.cluster}> ` : '… ');
-    shell.prompt();
-  };
-  /** Set while a command is running. Ctrl-C aborts that command, or otherwise discards the current input. */
-  let running: AbortController | null = null;
-  shell.on('SIGINT', () => {
-    if (running !== null) {
-      running.abort();
-      return;
-    }
-    terminal.output.write(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
-    pendingInput = '';
-    quoteState = 'space';
-    // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
-    for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
-    prompt();
-  });
-  const closed = new AbortController();
-  shell.once('close', () => closed.abort());
+  const input = new TerminalInput(terminal, `${context.cluster}> `, (line) => completeLine(line, context.keys));
   terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
-  prompt();
-  for await (const line of shell) {
-    history.add(line);
-    const text = pendingInput === '' ? line : `${pendingInput}\n${line}`;
-    if (pendingInput === '' && /^\s*(exit|quit)\s*$/.test(line)) {
-      shell.close();
-      return EXIT_OK;
-    }
-    quoteState = quoteStateAfterLine(quoteState, line);
-    pendingInput = quoteState === 'space' ? '' : text;
-    if (pendingInput === '') {
-      running = new AbortController();
-      const signal = AbortSignal.any([running.signal, closed.signal]);
-      await runText({ text }, context, running.signal, (question) =>
-        shell.question(question, { signal }).catch(() => null),
-      );
-      running = null;
-    }
-    if (!closed.signal.aborted) prompt();
+  for await (const next of input) {
+    if (next.kind === 'discarded') await context.onDiscard?.(next.commands);
+    else await runText(next.command, context, next.signal, (question) => input.ask(question, next.signal));
   }
-  // Ctrl-D leaves the cursor on the prompt line.
-  terminal.output.write('\n');
   return EXIT_OK;
 }
 

@@ -69,6 +69,17 @@ export class ShellTransaction {
     return true;
   }
 
+  /**
+   * Aborts the open transaction, and returns whether there was one, or whether the lines leave one unfinished. If they
+   * include its end, no later line belongs to it, and so none is skipped.
+   */
+  async handleDiscardedLines(lines: readonly string[]): Promise<boolean> {
+    const wasOpen = this.items !== null;
+    if (wasOpen) await this.handleFailedLine('');
+    for (const line of lines) await this.handleFailedLine(line);
+    return wasOpen || this.hasFailed;
+  }
+
   /** @throws RaftkvError see `Client.transact` */
   async begin(): Promise<void> {
     const stop = new AbortController();

@@ -84,6 +84,12 @@ function separateOptions(words: readonly string[]): { optionWords: string[]; pos
   return { optionWords, positionals };
 }
 
+/** Returns the words of a command without its options. The last word may be unfinished, even inside quotes. */
+export function positionalsSoFar(text: string): string[] {
+  const words = readWords(`${text}x'`) ?? readWords(`${text}x"`) ?? readWords(`${text}x`);
+  return separateOptions(words ?? []).positionals;
+}
+
 /** A short word takes many times its length in memory. Only `get` accepts more than a few. */
 const WORDS_MAX = 1_000_000;
 
