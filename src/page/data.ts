@@ -1,5 +1,6 @@
 import { h, render } from 'preact';
 import { App } from './explorer/app.tsx';
+import { watchClicks } from './explorer/clicks.ts';
 import { requireElement } from './view/elements.ts';
 
 /**
@@ -12,3 +13,4 @@ import { requireElement } from './view/elements.ts';
  * up CodeMirror, and `explorer/` has the Preact components.
  */
 render(h(App, null), requireElement('app'));
+watchClicks();

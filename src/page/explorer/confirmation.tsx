@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../editing/state.ts';
 import { keyText } from '../store/bytes.ts';
+import { avoidLastClick } from './clicks.ts';
 import type { Dispatch } from './use-editing.ts';
 
 export function Confirmation({ question, dispatch }: { question: Question; dispatch: Dispatch }) {
@@ -9,6 +10,7 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
   useLayoutEffect(() => {
     const element = dialog.current;
     element?.showModal();
+    if (element) avoidLastClick(element);
     // Unlike removing the dialog, closing it gives the focus back.
     return () => element?.close();
   }, []);

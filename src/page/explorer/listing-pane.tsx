@@ -49,10 +49,15 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
       </div>
       {(hasNext || hasPrevious) && (
         <nav class="actions" aria-label="Pages">
-          <button type="button" aria-disabled={!hasPrevious} onClick={() => setTurned(turned.slice(0, -1))}>
+          <button
+            type="button"
+            class="repeats"
+            aria-disabled={!hasPrevious}
+            onClick={() => setTurned(turned.slice(0, -1))}
+          >
             Previous page
           </button>
-          <button type="button" aria-disabled={!hasNext} onClick={turn}>
+          <button type="button" class="repeats" aria-disabled={!hasNext} onClick={turn}>
             Next page
           </button>
         </nav>
