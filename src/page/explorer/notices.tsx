@@ -74,9 +74,13 @@ export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { 
           ))}
         </nav>
       )}
-      {view.canStopWaiting && button('Stop waiting', stopWaiting)}
-      {view.canUndo && button('Undo', () => dispatch({ kind: 'undo' }))}
-      {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
+      <div class="buttons">
+        {view.canUndo && button('Undo', () => dispatch({ kind: 'undo' }))}
+        <div class="slot">
+          {view.canStopWaiting && button('Stop waiting', stopWaiting)}
+          {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
+        </div>
+      </div>
     </div>
   );
 }
