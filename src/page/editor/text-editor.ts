@@ -63,6 +63,10 @@ export class TextEditor {
     if (wasInView) this.#view.dispatch({ scrollIntoView: true });
   }
 
+  focus(): void {
+    this.#view.focus();
+  }
+
   configure(isJson: boolean, isReadOnly: boolean): void {
     this.#view.dispatch({
       effects: options.reconfigure([isJson ? JSON_SYNTAX : [], EditorState.readOnly.of(isReadOnly)]),

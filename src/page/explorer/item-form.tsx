@@ -1,6 +1,7 @@
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { type Draft, NEW_ITEM } from '../editing/state.ts';
 import type { FormView } from '../editing/view.ts';
+import type { TextEditor } from '../editor/text-editor.ts';
 import { type Bytes, encodeUtf8, keyText, unescapeBytes } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
 import { Conflict } from './conflict.tsx';
@@ -22,6 +23,7 @@ export function ItemForm({
   const newKey = form.draft.key ?? keyText(route.prefix);
   const edit = (draft: Draft) => dispatch({ kind: 'edit', draft: isNew ? { key: newKey, ...draft } : draft });
   const fieldProps = { form, edit, isReadOnly: !canWrite || form.isFrozen };
+  const editor = useRef<TextEditor | null>(null);
 
   function save(event: Event) {
     event.preventDefault();
@@ -30,10 +32,18 @@ export function ItemForm({
     dispatch({ kind: 'save' });
   }
 
+  /** Enter in a field submits the form, which would create an empty item before its value has been typed. */
+  function moveToMissingValue(event: KeyboardEvent) {
+    if (event.key !== 'Enter' || event.isComposing || !(event.target instanceof HTMLInputElement)) return;
+    if (form.base || form.draft.value) return;
+    event.preventDefault();
+    editor.current?.focus();
+  }
+
   return (
-    <form class="editor" onSubmit={save}>
+    <form class="editor" onSubmit={save} onKeyDown={moveToMissingValue}>
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
-      <ValueField {...fieldProps} dispatch={dispatch} />
+      <ValueField {...fieldProps} dispatch={dispatch} editor={editor} />
       {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'save', accepted: form.conflict })} />}
       <div class="controls">
         {canWrite ? <MetadataFields {...fieldProps} /> : <small>You have read-only access to this item.</small>}

@@ -1,4 +1,4 @@
-import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { type MutableRef, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { bytesText } from '../../base/format.ts';
 import type { Draft } from '../editing/state.ts';
 import type { FormView } from '../editing/view.ts';
@@ -15,6 +15,12 @@ export interface FieldProps {
   readonly isReadOnly: boolean;
 }
 
+interface ValueProps extends FieldProps {
+  readonly dispatch: Dispatch;
+  /** Receives the editor. */
+  readonly editor: MutableRef<TextEditor | null>;
+}
+
 /** Enough to recognize a format by its header. */
 const HEX_DUMP_BYTES = 4096;
 
@@ -24,7 +30,7 @@ const NOTATION_HINTS = {
   escaped: 'In this value, \\xNN stands for a byte.',
 };
 
-export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
+export function ValueField(props: ValueProps) {
   const { form, dispatch } = props;
   const { value } = form;
   const settled = useSettled(value);
@@ -68,9 +74,8 @@ export function ValueField(props: FieldProps & { dispatch: Dispatch }) {
 }
 
 /** Keeps an editor in step with the form. Only the `settled` text is checked for errors. */
-function useEditor({ form: { value, baseText }, edit, isReadOnly }: FieldProps, settled: Editable) {
+function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: ValueProps, settled: Editable) {
   const host = useRef<HTMLDivElement>(null);
-  const editor = useRef<TextEditor | null>(null);
   const latestEdit = useRef(edit);
   latestEdit.current = edit;
   const wasJson = useMemo(() => isJson(baseText), [baseText]);
