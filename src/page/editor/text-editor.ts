@@ -2,7 +2,8 @@ import { deleteCharBackwardStrict, history, historyKeymap, insertNewline, standa
 import { ensureSyntaxTree } from '@codemirror/language';
 import { Compartment, EditorState } from '@codemirror/state';
 import { Decoration, EditorView, keymap } from '@codemirror/view';
-import { type Editable, isSameEditable } from '../store/editable.ts';
+import { type Editable, isSameEditable, toEditable } from '../store/editable.ts';
+import { readDropped, textToInsert } from './drop.ts';
 import { replaceText } from './place.ts';
 import { onPageKeyDown, SEARCH } from './search.ts';
 import { JSON_SYNTAX, mountView } from './setup.ts';
@@ -28,10 +29,15 @@ export class TextEditor {
   #value: Editable | null = null;
   #height = 0;
   readonly #resizes = new ResizeObserver(() => this.#keepCursorInView());
-  readonly #onPageKeyDown = (event: KeyboardEvent) => onPageKeyDown(this.#view, event);
+  readonly #pageListeners = new AbortController();
+  readonly #onInput: (value: Editable) => void;
 
-  /** @param onInput receives the typed text, in the notation of the value that was on screen */
-  constructor(host: HTMLElement, onInput: (value: Editable) => void) {
+  /**
+   * @param onInput receives the typed text, in the notation of the value that was on screen
+   * @param onDrop receives the reason why a dropped file was refused, or null if it was inserted
+   */
+  constructor(host: HTMLElement, onInput: (value: Editable) => void, onDrop: (refusal: string | null) => void) {
+    this.#onInput = onInput;
     const listener = EditorView.updateListener.of(({ docChanged, state }) => {
       if (!docChanged || this.#value === null) return;
       this.#value = { ...this.#value, text: state.doc.toString() };
@@ -39,7 +45,42 @@ export class TextEditor {
     });
     this.#view = mountView(host, 'Value', [KEYS, SEARCH, listener, options.of([]), errorMark.of([])]);
     this.#resizes.observe(this.#view.scrollDOM);
-    addEventListener('keydown', this.#onPageKeyDown);
+    const { signal } = this.#pageListeners;
+    addEventListener('keydown', (event) => onPageKeyDown(this.#view, event), { signal });
+    // The browser would open a file that misses the editor, possibly in place of the page.
+    const takeFiles = (event: DragEvent) => {
+      if (!event.dataTransfer?.types.includes('Files')) return;
+      event.preventDefault();
+      event.stopPropagation();
+      if (event.type === 'drop') void this.#insertFile(event).then(onDrop);
+    };
+    addEventListener('dragover', takeFiles, { signal, capture: true });
+    addEventListener('drop', takeFiles, { signal, capture: true });
+  }
+
+  /** Returns the reason if the file is refused. */
+  async #insertFile(event: DragEvent): Promise<string | null> {
+    const view = this.#view;
+    if (!event.composedPath().includes(view.scrollDOM)) return 'Drop it on the value.';
+    const file = await readDropped(Array.from(event.dataTransfer?.files ?? []));
+    // Another item may have been opened during the read.
+    if (this.#pageListeners.signal.aborted || this.#value === null) return null;
+    if (view.state.readOnly) return 'The value is read-only.';
+    if ('why' in file) return file.why;
+    const from = view.posAtCoords({ x: event.clientX, y: event.clientY }, false);
+    const insert = textToInsert(this.#value, from, file.bytes);
+    if (insert === null && this.#value.text !== '')
+      return 'Saving it as part of this value would change its bytes. Clear the value, and drop the file again.';
+    view.focus();
+    // An empty value can take the file's notation.
+    if (insert === null) this.#onInput(toEditable(file.bytes));
+    else
+      view.dispatch({
+        changes: { from, insert },
+        selection: { anchor: from, head: from + insert.length },
+        userEvent: 'input.drop',
+      });
+    return null;
   }
 
   /**
@@ -92,7 +133,7 @@ export class TextEditor {
   }
 
   destroy(): void {
-    removeEventListener('keydown', this.#onPageKeyDown);
+    this.#pageListeners.abort();
     this.#resizes.disconnect();
     this.#view.destroy();
   }

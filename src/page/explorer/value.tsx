@@ -36,7 +36,7 @@ export function ValueField(props: ValueProps) {
   const settled = useSettled(value);
   const isFormatted = !!value.formattedFrom;
   const canFormat = useMemo(() => !!settled.formattedFrom || isJson(settled, canFormatJson), [settled]);
-  const { host, error } = useEditor(props, settled);
+  const { host, error, refusal } = useEditor(props, settled);
   const setFocus = (isFocused: boolean) => dispatch({ kind: 'focus', isFocused });
   // Not every browser reports that a removed element has lost the focus.
   useLayoutEffect(() => () => setFocus(false), []);
@@ -47,7 +47,10 @@ export function ValueField(props: ValueProps) {
     value.text.endsWith(' ') && 'The value ends in a space.',
     !!form.base?.flags && `Flags ${form.base.flags} say that a client library has encoded this value.`,
   ];
-  const warning = error || (form.isPaused && 'A newer value is stored. It appears when you leave this field.');
+  const warning =
+    (refusal && `The file was not inserted. ${refusal}`) ||
+    error ||
+    (form.isPaused && 'A newer value is stored. It appears when you leave this field.');
   return (
     <>
       <div class="value">
@@ -82,11 +85,16 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: Valu
   const isValid = useMemo(() => isJson(settled), [settled]);
   const expectsJson = wasJson || isValid || /^\s*\{\s*"/.test(settled.text);
   const [error, setError] = useState('');
+  const [refusal, setRefusal] = useState<string | null>(null);
   useLayoutEffect(() => {
-    editor.current = host.current && new TextEditor(host.current, (typed) => latestEdit.current({ value: typed }));
+    const onInput = (typed: Editable) => latestEdit.current({ value: typed });
+    editor.current = host.current && new TextEditor(host.current, onInput, setRefusal);
     return () => editor.current?.destroy();
   }, []);
-  useLayoutEffect(() => editor.current?.show(value), [value]);
+  useLayoutEffect(() => {
+    setRefusal(null);
+    editor.current?.show(value);
+  }, [value]);
   useLayoutEffect(() => editor.current?.configure(expectsJson, isReadOnly), [expectsJson, isReadOnly]);
   useLayoutEffect(() => {
     if (isValid || !expectsJson) return setError('');
@@ -97,7 +105,7 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: Valu
     );
     return () => editor.current?.clearError();
   }, [settled]);
-  return { host, error };
+  return { host, error, refusal };
 }
 
 /** Converting a large binary value is slow, so the first character is checked before. */
