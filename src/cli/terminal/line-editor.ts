@@ -1,8 +1,10 @@
 import type { Key } from 'node:readline';
 import type { Interface, ReadLineOptions } from 'node:readline/promises';
+import { ReadStream } from 'node:tty';
 
 /** Opens node:readline's line editor, and corrects it where it would report a line that the user did not enter. */
 
+const CTRL_C = '\x03';
 /** Ordinary characters in a value, but Node.js 24 ends the line at them. */
 const UNICODE_LINE_BREAK = /^[\u2028\u2029]$/;
 
@@ -15,10 +17,10 @@ export function openLineEditor(options: ReadLineOptions, onLine: (line: string) 
   editor.on('SIGCONT', () => editor.resume());
   // When the terminal closes, node:readline submits the unfinished line.
   const dropLine = () => setLine(editor, '');
-  input.prependListener('end', dropLine);
+  input.prependListener('end', dropLine).prependListener('keypress', recognizeInterrupt);
   // A closed terminal can also fail a read. Resetting its modes in `close` then fails too.
   editor.on('error', () => {}).once('error', () => queueMicrotask(() => editor.close()));
-  editor.on('line', onLine).once('close', () => input.off('end', dropLine));
+  editor.on('line', onLine).once('close', () => input.off('end', dropLine).off('keypress', recognizeInterrupt));
   insertTextAtCursor(editor, options);
   return editor;
 }
@@ -29,9 +31,22 @@ export function setLine(editor: Interface, line: string, cursor = line.length): 
   Object.assign(editor, { line, cursor, prevRows: 0 });
 }
 
-/** Resolves once the event loop has polled for input, which it may not do before the first immediate. */
-export function untilTypeaheadIsRead(): Promise<undefined> {
-  return new Promise((resolve) => setImmediate(() => setImmediate(resolve, undefined)));
+/**
+ * Passes what was typed before any prompt through `filter`, and leaves the result for an editor to read. The terminal
+ * has edited that text itself, and holds back its unfinished line until now.
+ */
+export async function filterTypeahead(input: NodeJS.ReadableStream, filter: (typed: Buffer) => Buffer): Promise<void> {
+  if (!(input instanceof ReadStream)) return;
+  input.setRawMode(true).read(0);
+  // The event loop may not poll for input before the first immediate.
+  await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+  const typed: Buffer | null = input.read();
+  if (typed !== null) input.unshift(filter(typed));
+}
+
+/** The editor takes Ctrl-C for the rest of an escape sequence if it closely follows Esc. */
+function recognizeInterrupt(_text: string | undefined, key: Key): void {
+  if (key.sequence?.endsWith(CTRL_C)) Object.assign(key, { name: 'c', ctrl: true, meta: false, shift: false });
 }
 
 /** Node.js 20 appends pasted text to the end of the line, wherever the cursor is. */

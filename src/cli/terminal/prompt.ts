@@ -1,13 +1,15 @@
 import { isatty } from 'node:tty';
 import { createDeferred } from '../../base/abort.ts';
-import { openLineEditor, setLine, untilTypeaheadIsRead } from './line-editor.ts';
+import { filterTypeahead, openLineEditor } from './line-editor.ts';
 
 /** Reads lines that the user types in a terminal. */
 
 const STANDARD_INPUT = 0;
+/** Enter, Ctrl-C and Ctrl-D. */
+const ENDING_KEYS = Buffer.from('\r\n\x03\x04');
 
 export interface PromptStreams {
-  readonly input: NodeJS.ReadableStream & { readonly isTTY?: boolean };
+  readonly input: NodeJS.ReadableStream;
   readonly output: NodeJS.WritableStream;
 }
 
@@ -34,16 +36,12 @@ export async function confirm(
  * do. The start of one is dropped, or else Enter would accept a `y` that was meant for something else.
  */
 export async function promptForLine(prompt: string, streams = promptStreams()): Promise<string | null> {
+  await filterTypeahead(streams.input, (typed) =>
+    typed.subarray(0, typed.findLastIndex((byte) => ENDING_KEYS.includes(byte)) + 1),
+  );
   const { promise: answered, resolve } = createDeferred<string | null>();
   const editor = openLineEditor({ ...streams, prompt }, resolve);
-  editor.once('close', () => resolve(null));
-  const early = streams.input.isTTY ? await Promise.race([answered, untilTypeaheadIsRead()]) : undefined;
-  if (early === undefined) {
-    setLine(editor, '');
-    editor.prompt();
-  } else {
-    streams.output.write(early === null ? prompt : `${prompt}${early}\n`);
-  }
+  editor.once('close', () => resolve(null)).prompt();
   const answer = await answered;
   editor.close();
   if (answer === null) streams.output.write('\n');

@@ -20,8 +20,7 @@ import { standardInput } from '../../terminal/standard-input.ts';
 export function readValueFile(path: string): Buffer {
   const value = readFileUpTo(path, LARGEST_ITEM_BYTES) ?? refuseValue(printable(path));
   // Such as /dev/stdin or /dev/tty. Other devices are empty or endless.
-  if (statSync(path, { throwIfNoEntry: false })?.isCharacterDevice()) warnOfCutLines(value);
-  return value;
+  return statSync(path, { throwIfNoEntry: false })?.isCharacterDevice() ? warnOfCutLines(value) : value;
 }
 
 /** A synchronous read would keep PID 1 from handling signals. @throws UsageError; RaftkvError REQUEST_REFUSED */
@@ -31,18 +30,18 @@ export async function readValueFromStdin(): Promise<Buffer> {
   if (!input.isTTY) return value;
   // To its reader, a closed terminal looks like Ctrl-D.
   if (!isatty(input.fd)) throw new UsageError('the terminal was closed before the value ended, so nothing was stored');
-  warnOfCutLines(value);
-  return value;
+  return warnOfCutLines(value);
 }
 
-/** @param typed what a terminal has delivered while it did the line editing itself */
-export function warnOfCutLines(typed: Buffer): void {
+/** Checks and returns what a terminal has delivered while it did the line editing itself. */
+export function warnOfCutLines(typed: Buffer): Buffer {
   const { terminalLineBytesMax: bytesMax } = thisPlatform;
-  const lines = typed.toString('latin1').split('\n');
+  const lines = typed.toString('latin1').split(/[\r\n]/);
   if (lines.some((line) => line.length >= bytesMax))
     printWarning(
       `the terminal may have cut a line short after ${countText(bytesMax)} bytes; check the value, and pass long ones with --file or through a pipe`,
     );
+  return typed;
 }
 
 function refuseValue(source: string): never {

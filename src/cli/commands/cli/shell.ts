@@ -1,7 +1,9 @@
 import { RaftkvError } from '../../../base/errors.ts';
+import { filterTypeahead } from '../../terminal/line-editor.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { promptStreams } from '../../terminal/prompt.ts';
 import { ReadAheadInput } from '../../terminal/read-ahead.ts';
+import { warnOfCutLines } from './input-limits.ts';
 import { readWords } from './quoting.ts';
 import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
@@ -51,6 +53,7 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
 
 /** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
 export async function runShell(context: ShellContext, terminal = promptStreams()): Promise<number> {
+  await filterTypeahead(terminal.input, warnOfCutLines);
   const input = new TerminalInput(terminal, `${context.cluster}> `, (line) => completeLine(line, context.keys));
   terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
   for await (const next of input) {

@@ -1,10 +1,9 @@
 import type { Interface } from 'node:readline/promises';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
-import { openLineEditor, setLine, untilTypeaheadIsRead } from '../../terminal/line-editor.ts';
+import { openLineEditor, setLine } from '../../terminal/line-editor.ts';
 import { pluralize, printError, UsageError } from '../../terminal/output.ts';
 import type { PromptStreams } from '../../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
-import { warnOfCutLines } from './input-limits.ts';
 import { type QuoteState, quoteStateAfterLine } from './quoting.ts';
 import type { ScriptCommand } from './script.ts';
 import { COMMAND_NAMES, takesValue } from './store-commands.ts';
@@ -176,8 +175,14 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
     this.#discardUnfinished();
     this.#waiting = [];
     this.#waitingBytes = 0;
-    setLine(this.#editor, '');
     this.#editor.resume();
+    if (this.#running === null && this.#discarded.length === 0) {
+      // Ctrl-E and Ctrl-U clear the line so that Ctrl-Y brings it back.
+      for (const name of ['e', 'u']) this.#editor.write(null, { ctrl: true, name });
+      this.#showPrompt(this.#commandPrompt);
+      return;
+    }
+    setLine(this.#editor, '');
     this.#running?.abort();
     this.#wake();
   }
@@ -209,10 +214,6 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
         this.#hasSentOtherEncoding = true;
       }
     });
-    if (!input.isTTY) return;
-    // Until now, the terminal did the line editing.
-    input.once('data', warnOfCutLines);
-    void untilTypeaheadIsRead().then(() => input.off('data', warnOfCutLines));
   }
 
   /** The editor replaces bytes that are not UTF-8 with U+FFFD. */

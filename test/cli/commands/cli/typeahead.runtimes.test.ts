@@ -170,6 +170,20 @@ describe('Ctrl-C', () => {
     expect(shell.commands()).toEqual(['get b']);
   });
 
+  it('works directly after Esc', async () => {
+    const shell = startShell(({ words }, signal) => words[0] === 'watch' && untilAborted(signal));
+    await shell.type('watch\r', 'delete a\r', `\x1b${CTRL_C}`);
+    expect(errors).toContain('discarded 1 command');
+    expect(await shell.exit()).toHaveLength(1);
+  });
+
+  it('leaves the cleared line for Ctrl-Y', async () => {
+    const shell = startShell();
+    await shell.type('get a', CTRL_C, '\x19', '\r');
+    await shell.exit();
+    expect(shell.commands()).toEqual(['get a']);
+  });
+
   it('closes a quote that was typed ahead', async () => {
     const shell = startShell(({ words }, signal) => words[0] === 'watch' && untilAborted(signal));
     await shell.type('watch\r', "set a 'one\rtw", CTRL_C, 'get b\r');
