@@ -159,6 +159,17 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       expect(screens.slice(1).flatMap((after, at) => takeovers(screens[at] ?? [], after))).toEqual([]);
     });
 
+    it('never takes the place of Discard edit when another client creates the item again', async () => {
+      const { page, key } = await open('first');
+      await field(page).fill('mine');
+      await site.api.post('/transactions', { data: { operations: [{ op: 'delete', key }] } });
+      await see(page, 'This item was deleted');
+      const before = only(await placesOf(page), 'Discard edit');
+      await site.set(key, 'theirs');
+      await button(page, 'Delete').waitFor();
+      expect(takeovers(before, only(await placesOf(page), 'Delete'))).toEqual([]);
+    });
+
     it('never takes the place of Save when a conflict appears, however low the window', async () => {
       const heights = [400, 440, 480, 520];
       const { page, key } = await open('first');

@@ -53,8 +53,13 @@ export function ItemForm({
               Discard edit
             </button>
           )}
-          {canWrite && form.stored && !form.lock && (
-            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
+          {canWrite && !isNew && !form.lock && (
+            <button
+              type="button"
+              class={form.stored ? 'danger' : 'absent'}
+              disabled={view.isBusy}
+              onClick={() => dispatch({ kind: 'delete' })}
+            >
               Delete
             </button>
           )}
