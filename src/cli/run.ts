@@ -57,6 +57,7 @@ export async function runCommandLine(
     if (equivalent !== undefined)
       program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
     requireSeparator(program, args);
+    rejectVersionLookalike(program, args);
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
@@ -76,7 +77,23 @@ export async function runCommandLine(
 /** Like `runCommandLine`, for the command that owns this process and its signals. */
 export function runAsProcess(program: Command, args: readonly string[]): Promise<number | null> {
   watchLauncher();
+  if (args[0] !== 'node') avoidDeadlockAtExit();
   return runCommandLine(program, args, setProcessInvocation);
+}
+
+/**
+ * `process.exit` waits for V8's background baseline compiler, which may itself be waiting for the main thread to collect
+ * garbage (nodejs/node#54918). Earlier versions do not use that thread, and later ones might complain about the flag.
+ */
+function avoidDeadlockAtExit(): void {
+  if (/^2[456]\./.test(process.versions.node))
+    process.getBuiltinModule('node:v8').setFlagsFromString('--no-concurrent-sparkplug');
+}
+
+/** Commander would take a value such as `-Vq3x` for a group of options, print the version, and exit with 0. */
+function rejectVersionLookalike(program: Command, args: readonly string[]): void {
+  const found = args.find((arg) => arg === '--' || /^-V./s.test(arg)) ?? '--';
+  if (found !== '--') program.error(`error: unknown option '${found}'`, { code: 'commander.unknownOption' });
 }
 
 function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {
@@ -115,7 +132,9 @@ function describeValueWithDash(error: unknown, args: readonly string[]): string[
   const code = error instanceof CommanderError || error instanceof RaftkvError ? error.code : undefined;
   const isMisread =
     code === 'commander.unknownOption' || (code === 'CONFIG_NOT_FOUND' && args.some((arg) => /^-c./.test(arg)));
-  if (args[0] !== 'cli' || !isMisread) return [];
+  if (!isMisread) return [];
+  if (args[0] === 'lock') return ['Note: put -- before a key that starts with a dash.', ...separatorNotes()];
+  if (args[0] !== 'cli') return [];
   if (args.some((arg) => /^--pattern(=|$)/.test(arg))) return ['Note: to search for keys, use --match.'];
   return [
     'Note: put -- before a key or value that starts with a dash, or pass the value with --file.',

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { closedPort } from '../../../support/closed-port.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
-import { commandFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
+import { commandFor, configFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 function pipe(text: string | Buffer): void {
   vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from([Buffer.from(text)]) as typeof process.stdin);
@@ -77,6 +77,27 @@ describe('raftkv cli in a script', () => {
     const { stderr } = await runCommandInProcess(['cli', 'set', 'a', value]);
     expect(stderr).toMatch(/put -- before.*--file/);
     expect(stderr).not.toContain('secret');
+  });
+
+  it.each([
+    ['cli', 'set', 'a', '-Vq3xY_8kLw'],
+    ['cli', 'set', 'a', '-V\nsecret'],
+    ['cli', 'get', '-Vq3x'],
+    ['cli', 'get', '-hq3x'],
+    ['lock', '-Vq3x', '--', 'true'],
+  ])('rejects a word that only starts like an option: %s %s %j', async (...args) => {
+    const { code, stdout, stderr } = await runCommandInProcess(args);
+    expect({ code, stdout }).toEqual({ code: 2, stdout: '' });
+    expect(stderr).toContain('put -- before');
+    expect(stderr).not.toContain('secret');
+  });
+
+  it('stores such a word after --, and still prints the version after a command', async () => {
+    const { replica, port } = await serveCluster();
+    await runCommandInProcess(['cli', `-c${configFor([port])}`, 'set', 'a', '--', '-Vq3x']);
+    expect(replica.get('a')?.value.toString()).toBe('-Vq3x');
+    for (const args of [['-V'], ['cli', 'get', '-V'], ['status', '--version']])
+      expect(await runCommandInProcess(args)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^\d+\./) });
   });
 
   it.each(['--ttl 5', '--keep-ttl', '--key-base64', '--file x'])('warns that %s needs a command', async (option) => {
