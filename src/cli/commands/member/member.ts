@@ -119,6 +119,8 @@ async function applyChange(
   // Rerunning an interrupted command resumes waiting instead of submitting the change again.
   const isInProgress = (change.op === 'add' || change.op === 'update') && isChangeApplied(before, change);
   if (!isInProgress) await client.change(change);
+  else if (change.op === 'add' && change.replaces !== 0 && memberChangePhaseOf(before, change, 0).name === 'done')
+    return reportNothingToReplace(before, change, options);
   const after = await watcher.view();
   const { wait, json } = options;
   const view = wait ? await waitForChange(watcher, change, after, json) : after;
@@ -128,6 +130,23 @@ async function applyChange(
   }
   const text = memberChangePhaseOf(view, change, after.lastIndex).text;
   print(`${capitalize(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
+}
+
+/**
+ * The new node is a voter, and the old one is not a member. Either the command is being repeated, or the ids are wrong.
+ * @throws RaftkvError MEMBER_CHANGE_REFUSED
+ */
+function reportNothingToReplace(
+  view: MembersBody,
+  { id, replaces }: MemberChange & { readonly op: 'add' },
+  { json }: ChangeOptions,
+): void {
+  const outcome = `nothing was changed: node ${id} is already a voter, and node ${replaces}`;
+  if (!view.configuration.removed.includes(replaces)) {
+    const remedy = `Name the old node first. To replace node ${id}, run \`raftkv member replace ${id} ${replaces}\`.`;
+    throw new RaftkvError('MEMBER_CHANGE_REFUSED', `${outcome} is not a member`, remedy);
+  }
+  print(json ? jsonText(view) : `${capitalize(outcome)} has already been removed.\n`);
 }
 
 /** Returns the advice to print if the command exits before the change is complete. */

@@ -433,6 +433,23 @@ describe('raftkv member replace', () => {
     );
   });
 
+  it('fails if the old node was never a member, as with swapped ids', async () => {
+    const [admin] = await cluster(serves([membersBody([...three, memberView(9, { address: address9 })])]));
+    await expect(memberReplaceCommand(4, 9, options())).rejects.toMatchObject({
+      code: 'MEMBER_CHANGE_REFUSED',
+      message: expect.stringContaining('nothing was changed'),
+      remedy: expect.stringContaining('member replace 9 4'),
+    });
+    expect({ posted: admin?.posted, output }).toEqual({ posted: [], output: '' });
+  });
+
+  it('succeeds if it is repeated, and says that nothing was changed', async () => {
+    const view = membersBody([...three, memberView(9, { address: address9 })]);
+    await cluster(serves([{ ...view, configuration: { ...view.configuration, removed: [4] } }]));
+    await memberReplaceCommand(4, 9, options());
+    expect(output).toBe('Nothing was changed: node 9 is already a voter, and node 4 has already been removed.\n');
+  });
+
   it('rejects replacing a node with itself', async () => {
     const [admin] = await cluster(serves([membersBody(three)]));
     await expect(memberReplaceCommand(3, 3, options())).rejects.toThrow(UsageError);
