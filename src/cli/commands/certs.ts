@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
+import type { Command } from 'commander';
 import { RaftkvError } from '../../base/errors.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
@@ -20,6 +21,7 @@ import {
   validityPeriodOf,
 } from '../certificates/certificate-files.ts';
 import { describeExtraHosts, updateExtraHosts } from '../certificates/extra-hosts.ts';
+import { requireOwnDirectory } from '../certificates/own-directory.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
 import { pluralize, print } from '../terminal/output.ts';
@@ -47,9 +49,11 @@ export interface CertsOptions {
 }
 
 /** @throws RaftkvError CERTIFICATES_EXIST, TLS_INVALID, or any error of `loadConfig` */
-export async function certsCommand(options: CertsOptions): Promise<void> {
+export async function certsCommand(options: CertsOptions, command?: Command): Promise<void> {
   const config = loadClientConfig(options.config);
   const directory = resolve(options.out);
+  if (command?.getOptionValueSource('out') === 'default')
+    requireOwnDirectory(config, resolve(options.config), directory);
   if (options.missing) return issueMissing(config, directory, options);
   if (options.renew) return renew(config, directory, options);
   if (options.newAuthority) return addNewCa(config, directory, options);

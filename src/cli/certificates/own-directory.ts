@@ -1,0 +1,44 @@
+import type { X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { RaftkvError } from '../../base/errors.ts';
+import { isOperatorCertificate } from '../../base/node-names.ts';
+import { shellQuote } from '../../base/shell.ts';
+import { parseCertificates, readPem } from '../../config/pem.ts';
+import type { Config } from '../../config/schema.ts';
+
+/**
+ * Refuses a default output directory that has another cluster's certificates. It is relative to the working directory,
+ * which need not be that of `--config`.
+ * @throws RaftkvError CERTIFICATES_EXIST
+ */
+export function requireOwnDirectory(config: Config, configFile: string, directory: string): void {
+  const found = certificatesIn(join(directory, 'ca.crt'));
+  if (found.length === 0) return;
+  // `tls.ca` may exist only on the nodes.
+  const caFiles = [config.tls?.ca ?? [], join(dirname(configFile), 'certs', 'ca.crt')].flat();
+  const caFile = caFiles.find((file) => certificatesIn(file).length > 0);
+  const [operator] = certificatesIn(join(directory, 'admin.crt'));
+  const hasOtherName = operator !== undefined && !isOperatorCertificate(operator.subjectAltName, config.cluster);
+  // During a rotation, a copy of ca.crt has only one of the two CAs.
+  const hasOtherCa =
+    caFile !== undefined && !certificatesIn(caFile).some((ca) => found.some((each) => each.raw.equals(ca.raw)));
+  if (!hasOtherCa && (!hasOtherName || config.tls?.ca === join(directory, 'ca.crt'))) return;
+  const meant = caFiles.map(dirname).find((each) => each !== directory && existsSync(join(each, 'ca.key')));
+  throw new RaftkvError(
+    'CERTIFICATES_EXIST',
+    `${directory} seems to belong to another cluster than ${configFile}; nothing was written`,
+    meant === undefined
+      ? "Pass --out with the directory of this cluster's ca.key, or with a new one."
+      : `You probably meant --out ${shellQuote(meant)}.`,
+  );
+}
+
+/** Empty if the file is missing or unusable, which the command reports where it matters. */
+function certificatesIn(file: string): readonly X509Certificate[] {
+  try {
+    return parseCertificates(readPem(file));
+  } catch {
+    return [];
+  }
+}
