@@ -25,7 +25,8 @@ export function addUndoCommand(program: Command): void {
   $ raftkv undo --user deploy --prefix config: --since 14:02 --until 14:05
 
 --apply prints a command that repeats exactly the same selection, and one that reverts the undo.
-A transaction is undone as a whole, even outside --prefix. In a terminal, --apply asks first.
+A transaction is undone as a whole, even outside --prefix. In a terminal, --apply asks before it writes there.
+Otherwise, it does not ask.
 Exits with 1 if --apply was refused or interrupted, or had to skip items. Conflicts count only with --strict.
 ${SELECTION_NOTES}`)
     .action(lazyAction(async () => (await import('../commands/undo/undo.ts')).undoCommand));

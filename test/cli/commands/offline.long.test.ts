@@ -400,6 +400,7 @@ describe('raftkv snapshot', () => {
     expect(output).toMatch(
       /^Restored 2 items, as of entry 10, into node 1 of cluster other, .* now has the cluster id [0-9a-f]{32}\./,
     );
+    expect(output).toContain('Do not restore on the other nodes');
     expect(output).toContain('Nodes 2, 3, 4, 5 start with empty data directories');
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
     const { state } = await readBackup(backupFile());

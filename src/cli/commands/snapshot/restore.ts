@@ -32,7 +32,7 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   const nextSteps =
     others.length === 0
       ? 'Start the node.'
-      : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} replicates the data to them and promotes them to voters.`;
+      : `Do not restore on the other nodes: each would become a separate cluster.\nStart all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} replicates the data to them and promotes them to voters.`;
   const what = `${pluralize(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
     `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
