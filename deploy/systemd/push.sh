@@ -47,18 +47,31 @@ staging=.raftkv-push-$$
 clean_up="rm -rf $staging && sync ."
 or_clean_up="|| { $clean_up; exit 1; }"
 
+# The exit code after Ctrl-C. With a terminal, ssh passes that key to the host, and this script gets no signal.
+interrupted=130
+
 install_on() {
   tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging $or_clean_up" || return
   [ -z "$package" ] || ssh "$1" "cat > $staging/raftkv.tgz $or_clean_up" <"$package" || return
-  ssh "$terminal" -o LogLevel=error "$1" "trap '$clean_up' EXIT HUP INT; sudo sh $staging/install.sh $action"
+  ssh "$terminal" -o LogLevel=error "$1" \
+    "trap '$clean_up' EXIT HUP; trap 'exit $interrupted' INT; sudo sh $staging/install.sh $action"
 }
 
 push() {
-  install_on "$1" && return
+  result=0 signaled=false
+  trap 'signaled=true' INT
+  install_on "$1" || result=$?
   # A failed connection runs none of the cleanups above.
-  ssh -o ConnectTimeout=5 "$1" "$clean_up" 2>/dev/null ||
+  [ "$result" -eq 0 ] || ssh -o ConnectTimeout=5 "$1" "$clean_up" 2>/dev/null ||
     echo "push.sh: if ~/$staging exists on $1, remove it, because it has secrets" >&2
-  return 1
+  trap - INT
+  if $signaled || [ "$result" -eq "$interrupted" ]; then
+    echo "push.sh: interrupted on $1; run this command again to finish" >&2
+    # A calling script stops too only if this one dies by the signal.
+    kill -INT $$
+    exit "$interrupted"
+  fi
+  return "$result"
 }
 
 # stop REASON HOST

@@ -181,13 +181,13 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
 
 describe.runIf(platformHas('file modes'))('push.sh', () => {
   /** The ssh stub runs `fault`, and then its last argument in a local directory. */
-  function push(host: string, fault = '') {
+  function push(hosts: string, fault = '') {
     const stubs = { raftkv: '', sudo: '', ssh: `for command; do :; done\n${fault}\ncd ../home && sh -c "$command"` };
     for (const name of ['bin', 'home']) mkdirSync(join(folder, name));
     for (const [name, script] of Object.entries(stubs))
       writeFileSync(join(folder, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
     const env = { PATH: `${join(folder, 'bin')}:${process.env['PATH']}` };
-    return spawnSync('sh', [pathOf('push.sh'), host], { env, encoding: 'utf8' });
+    return spawnSync('sh', [pathOf('push.sh'), ...hosts.split(' ')], { env, encoding: 'utf8' });
   }
 
   it.each([
@@ -196,6 +196,23 @@ describe.runIf(platformHas('file modes'))('push.sh', () => {
   ])('leaves no secrets behind after a failed %s', (_, fault) => {
     expect(push('a', fault).stderr).toContain('failed on a');
     expect(readdirSync(join(folder, 'home'))).toEqual([]);
+  });
+
+  it.each([
+    // With a terminal, the remote shell gets the signal, and ssh returns its exit code.
+    ['on the host', `command=$(echo "$command" | sed 's/sudo.*/kill -INT $$/')`],
+    ['on this machine', 'case $command in *sudo*) kill -INT $PPID; exit 255 ;; esac'],
+  ])('stops after Ctrl-C %s, and leaves no secrets behind', (_, fault) => {
+    expect(push('a b', fault)).toMatchObject({ signal: 'SIGINT', stdout: '== a\n' });
+    expect(readdirSync(join(folder, 'home'))).toEqual([]);
+  });
+
+  it('continues after a dead host', () => {
+    expect(push('a b', 'case " $* " in *" a "*) exit 255 ;; esac')).toMatchObject({
+      status: 1,
+      stdout: '== a\n== b\n',
+      stderr: expect.stringContaining('failed on a;'),
+    });
   });
 
   it('lists the hosts if one is mistyped', () => {
