@@ -7,15 +7,8 @@ import { systemErrorCode } from '../../base/file-errors.ts';
 /** How long a write waits if another process has made the stream non-blocking. */
 const RETRY_DELAY_MS = 1;
 
-const blockingOutputs = new WeakSet<object>();
-
-/** Whether a write to this stream stops the whole process until the reader has taken it. */
-export function isBlockingOutput(stream: object): boolean {
-  return blockingOutputs.has(stream);
-}
-
 export function createBlockingOutput(fd: number): Writable {
-  const output = new Writable({
+  return new Writable({
     write(chunk: Buffer, _, done) {
       for (let written = 0; written < chunk.length; ) {
         try {
@@ -28,8 +21,6 @@ export function createBlockingOutput(fd: number): Writable {
       done();
     },
   });
-  blockingOutputs.add(output);
-  return output;
 }
 
 /** Lines are joined up to this size, because each write is a round trip to the thread pool. */

@@ -1,8 +1,9 @@
 import { isReaderBehind, waitForReader } from './backpressure.ts';
-import { isBlockingOutput } from './blocking-output.ts';
 
 /** About five million short commands. Without a limit, an endless input would exhaust the memory. */
 const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024;
+/** Smaller chunks are joined, because each takes several hundred bytes of memory besides its contents. */
+const JOINED_CHUNK_BYTES_MAX = 16 * 1024;
 
 /**
  * The input of a command that waits for the reader of its output. One program may be at both ends, and read only once
@@ -23,7 +24,7 @@ export class ReadAheadInput implements AsyncIterable<Buffer> {
   async *[Symbol.asyncIterator](): AsyncGenerator<Buffer> {
     while (this.#chunks.length > 0 || !this.#hasEnded) {
       if (this.#chunks.length === 0) await this.#read();
-      for (const chunk of this.#chunks.splice(0)) {
+      for (let chunk = this.#chunks.shift(); chunk !== undefined; chunk = this.#chunks.shift()) {
         this.#unconsumedBytes -= chunk.length;
         yield chunk;
       }
@@ -31,8 +32,7 @@ export class ReadAheadInput implements AsyncIterable<Buffer> {
   }
 
   async waitForReader(): Promise<void> {
-    // Nothing can be read during a blocking write, so the input must have been read before.
-    if (!this.#isReadingAhead && (isReaderBehind() || isBlockingOutput(process.stdout))) void this.#readAhead();
+    if (!this.#isReadingAhead && isReaderBehind()) void this.#readAhead();
     await waitForReader();
   }
 
@@ -50,10 +50,21 @@ export class ReadAheadInput implements AsyncIterable<Buffer> {
     this.#readInFlight ??= this.#source.next().then(({ done, value }) => {
       this.#readInFlight = null;
       this.#hasEnded = done === true;
-      if (done) return;
-      this.#chunks.push(value);
-      this.#unconsumedBytes += value.length;
+      if (!done) this.#append(value);
     });
     return this.#readInFlight;
+  }
+
+  #append(chunk: Buffer): void {
+    this.#unconsumedBytes += chunk.length;
+    const last = this.#chunks.at(-1);
+    if (last === undefined || last.length + chunk.length > JOINED_CHUNK_BYTES_MAX) {
+      this.#chunks.push(chunk);
+      return;
+    }
+    // `Buffer.concat` could return a part of the shared pool, and keep all of it in memory.
+    const joined = Buffer.allocUnsafeSlow(last.length + chunk.length);
+    chunk.copy(joined, last.copy(joined));
+    this.#chunks[this.#chunks.length - 1] = joined;
   }
 }

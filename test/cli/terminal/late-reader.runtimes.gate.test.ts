@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -88,15 +89,13 @@ describe.runIf(process.platform === 'linux')('a late reader', () => {
     await expect.poll(startScript(script).errors).toBe(`${10_000 * (VALUE.length + 1)}\n`);
   });
 
-  it('gets them on a socket too, as from `spawn` in Node.js', async () => {
-    await cluster.command('cli', 'set', 'k'.repeat(100), VALUE);
+  it('on a socket is not a reason to read a script ahead, so its producer is held back', async () => {
     const child = spawn(process.execPath, [BIN, 'cli'], { env: environment() });
     onTestFinished(() => void child.kill('SIGKILL'));
-    // The answers to the first commands are short, so the test does not depend on how fast this process writes.
-    const script = `${'incr counted\n'.repeat(50)}${`get ${'k'.repeat(100)}\n`.repeat(10_000)}`;
-    child.stdin.end(script);
-    await expect.poll(() => child.stdin.writableFinished).toBe(true);
-    expect((await text(child.stdout)).split(`${VALUE}\n`)).toHaveLength(10_001);
+    // Far more than a socket holds, and less than the limit on reading ahead.
+    child.stdin.on('error', () => {}).end(`incr counted${' '.repeat(1_000)}\n`.repeat(16_000));
+    for await (const line of createInterface({ input: child.stdout })) if (line === '300') break;
+    expect(child.stdin.writableFinished).toBe(false);
   });
 
   it.each(['cli watch', 'changes'])('of `%s` shares a socket whose other writers can still wait', async (command) => {

@@ -5,6 +5,7 @@ import { runStoreCommand, type StoreContext } from '../../../../src/cli/commands
 import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.ts';
 import { printData, printError } from '../../../../src/cli/terminal/output.ts';
 import type { Item, RaftkvClient } from '../../../../src/client/api.ts';
+import { collectGarbage } from '../../../support/garbage.ts';
 import { SlowReader } from '../../../support/standard-streams.ts';
 import { turn } from '../../../support/text-client.ts';
 
@@ -114,4 +115,28 @@ it('a script that waits for its reader reads only a limited part of an endless i
   isEndless = false;
   reader.resume();
   await running;
+});
+
+it('a script that waits for its reader takes little more memory than its single lines', async () => {
+  const reader = new SlowReader('stdout');
+  const lines = Array.from({ length: 50_000 }, (_, i) => `get ${i}\n`);
+  async function* input() {
+    for (const line of lines) yield Buffer.from(line);
+  }
+  let heapBytes = 0;
+  const keys: string[] = [];
+  const runLine = async ({ words }: { words: readonly string[] }) => {
+    if (keys.push(`get ${words[1]}\n`) > 1) return 0;
+    printData(PIECE.repeat(5));
+    collectGarbage();
+    heapBytes = process.memoryUsage().heapUsed;
+    return 0;
+  };
+  const running = runLines(input(), { cluster: 'c', keys: async () => [], run: runLine });
+  await turn();
+  collectGarbage();
+  expect(process.memoryUsage().heapUsed - heapBytes).toBeLessThan(2 * MIB);
+  reader.resume();
+  await running;
+  expect(keys).toEqual(lines);
 });
