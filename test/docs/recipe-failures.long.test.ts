@@ -63,9 +63,12 @@ it.for([5, 6])('Keyv %i rejects failed calls, recovers and exits', async (major,
   const { patient, impatient } = await startInstances(context, [`keyv@${major}`], readRecipe('Keyv'));
   expect.soft(await patient.evaluate(`users.set('large', ${TOO_LARGE})`)).toEqual(REFUSED);
   expect(await patient.evaluate("users.get('42')")).toEqual({ value: { name: 'Ada' } });
+  await patient.evaluate("readUser('7', async () => 'first')");
+  expect(await patient.evaluate("readUser('7', async () => 'second')")).toEqual({ value: 'first' });
   await duringOutage(cluster, async () => {
     for (const call of ["get('42')", "set('43', 'Grace')", "delete('42')", "deleteMany(['42'])", 'clear()'])
       expect.soft(await impatient.evaluate(`users.${call}`), call).toEqual(UNAVAILABLE);
+    expect.soft(await impatient.evaluate("readUser('42', async () => 'loaded')")).toEqual({ value: 'loaded' });
     await patient.expectExitAfterSigterm();
   });
   await expect.poll(() => impatient.evaluate("users.set('42', 'Grace')")).toEqual({ value: true });
@@ -105,6 +108,8 @@ it.for(CACHES)(
     const readLarge = `cache.${read}('large', async () => ${TOO_LARGE}).then((text) => text.length)`;
     expect(await patient.evaluate(`Promise.all([${readLarge}, ${readTea}])`)).toEqual({ value: [2 ** 20, 5] });
     expect(await patient.evaluate("cache.get('tea')")).toEqual({ value: 5 });
+    await patient.evaluate("cache.set('row', { id: 1n })");
+    await patient.expectLogged(/BigInt/);
     await duringOutage(cluster, async () => {
       expect.soft(await impatient.evaluate(readTea)).toEqual({ value: 5 });
       for (const call of invalidations)
