@@ -191,7 +191,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv, instance: a }
-            exp_annotations: { summary: 'The certificate of a expires in 1d 0h 0m 0s.' }
+            exp_annotations: { summary: 'The certificate of a expires in 1d 0h 0m 0s, or its CA does.' }
 
   - name: the store and the connection table are full for a while
     interval: 30s

@@ -172,4 +172,4 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
+          summary: 'The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}, or its CA does.'

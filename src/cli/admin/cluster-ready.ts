@@ -74,7 +74,7 @@ function findNodeObstacle(response: NonNullable<NodeReport['response']>, state: 
   if (replica.memberChange) return `membership change in progress: ${replica.memberChange}`;
   // Its connections still work, but a restarted node could not open new ones.
   if (certificateExpiryMs !== null && certificateExpiryMs <= Date.now())
-    return `the certificate of node ${id} has expired`;
+    return `the certificate of node ${id} has expired, or its CA has`;
   if (replica.replicaProblem !== undefined) return replica.replicaProblem;
   // Version 0.4.0 only appends one problem for each entry of `full`.
   const problems = replica.healthProblem.split('; ');

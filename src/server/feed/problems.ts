@@ -42,9 +42,9 @@ export function findNodeProblems(
   const lag = appliedIndex === null ? 0 : commitIndex - appliedIndex;
   if (lag > lagMax) problems.push(`node ${id} is ${lag} log entries behind`);
   const days = certificateExpiryMs === null ? Number.POSITIVE_INFINITY : (certificateExpiryMs - nowMs) / DAY_MS;
-  if (days <= 0) problems.push(`the certificate of node ${id} has expired`);
+  if (days <= 0) problems.push(`the certificate of node ${id} has expired, or its CA has`);
   else if (days < CERTIFICATE_DAYS_MIN)
-    problems.push(`the certificate of node ${id} expires in ${days.toFixed(1)} days`);
+    problems.push(`the certificate of node ${id} expires in ${days.toFixed(1)} days, or its CA does`);
   return problems;
 }
 

@@ -317,8 +317,11 @@ describe('raftkv status --strict', () => {
       replicaAnswer(3, { term: 4, memberChange: 'node 3 receives all data, then it votes' }),
     ],
     ['the store is 95% full; a full store rejects writes', replicaAnswer(3, { term: 4, storeBytes: 1023e6 })],
-    ['the certificate of node 3 expires in 13.0 days', answer(3, 3, 2, { certificateExpiryMs: inDays(13) })],
-    ['the certificate of node 3 has expired', answer(3, 3, 2, { certificateExpiryMs: inDays(-1) })],
+    [
+      'the certificate of node 3 expires in 13.0 days, or its CA does',
+      answer(3, 3, 2, { certificateExpiryMs: inDays(13) }),
+    ],
+    ['the certificate of node 3 has expired, or its CA has', answer(3, 3, 2, { certificateExpiryMs: inDays(-1) })],
   ])('fails because %s, although the cluster is serving', async (problem, node3) => {
     const bodies = [...healthy.slice(0, 2), node3];
     const { code, output } = await status(bodies, { strict: true });

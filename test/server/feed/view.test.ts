@@ -53,7 +53,7 @@ describe('a cluster view', () => {
     const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect(view.healthProblems).toEqual([
       'node 2 is 19995 log entries behind',
-      'the certificate of node 2 expires in 1.0 days',
+      'the certificate of node 2 expires in 1.0 days, or its CA does',
       'the store is 95% full; a full store rejects writes',
       'nodes 1 and 2 are not connected to each other',
     ]);
