@@ -121,6 +121,7 @@ function describeRecoveryPlan(config: Config, id: number, { copy, examination, n
     'This creates a new cluster from this node alone. Writes that reached only other nodes will be lost,',
     'even if they were acknowledged. Writes that were never acknowledged may appear. First compare the nodes with',
     '`raftkv log verify`: choose the one whose last entry has the highest term, breaking ties by the highest index.',
+    'If the cluster was ever restored or recovered, and the cluster ids differ or are missing, take the latest write.',
     'The new cluster gets a new cluster id and will reject any node that still has its old data.',
     '',
   );
