@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { encodeConfiguration } from '../../src/raft/state/configuration.ts';
 import { digestBefore, digestOf } from '../../src/raft/state/entry.ts';
 import type { Entry } from '../../src/raft/state/types.ts';
@@ -23,7 +23,10 @@ import { Random } from '../support/random.ts';
 
 const RUNS = 3;
 const TARGETS_PER_RUN = 25;
-const directory = mkdtempSync(join(tmpdir(), 'raftkv-replay-'));
+let directory: string;
+beforeAll(() => {
+  directory = mkdtempSync(join(tmpdir(), 'raftkv-replay-'));
+});
 afterAll(() => rmSync(directory, { recursive: true }));
 
 class Recording {

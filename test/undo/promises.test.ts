@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { ItemState } from '../../src/replay/change-tracer.ts';
 import type { Selection } from '../../src/replay/changes.ts';
@@ -17,7 +17,10 @@ import { KEYS, LOCK_KEY, randomActivity, randomPrefix, randomRound, randomSelect
 /** The quick sample is smaller than the usual tenth, because each history takes several replays. */
 const HISTORIES = SWEEP_STRIDE === 1 ? 2000 : 100;
 const SWEEP_TIMEOUT_MS = 900_000;
-const directory = mkdtempSync(join(tmpdir(), 'raftkv-undo-'));
+let directory: string;
+beforeAll(() => {
+  directory = mkdtempSync(join(tmpdir(), 'raftkv-undo-'));
+});
 afterAll(() => rmSync(directory, { recursive: true }));
 
 /** @param check returns whether the undo wrote anything, because doing nothing would keep most promises */

@@ -35,6 +35,26 @@ it('logs in with the first authFile entry, using a Host header that every node a
   await expect(client.view()).rejects.toMatchObject({ code: 'ACCESS_REFUSED', remedy: 'Log in.' });
 });
 
+it('retries with the previous password while the node refuses the new one', async () => {
+  const file = join(folder, 'rotated');
+  const basic = (login: string) => `Basic ${Buffer.from(login).toString('base64')}`;
+  const logins: unknown[] = [];
+  const admin = createServer(({ url, headers }, response) => {
+    if (url === '/livez') return void response.end('{"live":true}');
+    logins.push(headers.authorization);
+    response.writeHead(headers.authorization === basic('ada:old') ? 200 : 401).end('{"error":"no"}');
+  });
+  onTestFinished(() => void admin.close());
+  await new Promise<void>((listening) => admin.listen(0, '127.0.0.1', listening));
+  const node = { id: 1, host: '127.0.0.1', adminPort: (admin.address() as AddressInfo).port };
+  writeFileSync(file, 'ada:old\n', { mode: 0o600 });
+  const access = await loadOperatorAccess({ ...config, authFile: file });
+  writeFileSync(file, 'ada:newer\n');
+  const response = await requestAdmin(access, node, { path: '/status', msMax: 60_000 });
+  expect(response.resume().statusCode).toBe(200);
+  expect(logins).toEqual([basic('ada:newer'), basic('ada:old')]);
+});
+
 it.each(['<html>', '{"status":"ok"}'])('sends no password to another HTTP server, which answers %s', async (body) => {
   const logins: unknown[] = [];
   const other = createServer(({ headers }, response) => {
