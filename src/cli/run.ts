@@ -82,8 +82,8 @@ export function runAsProcess(program: Command, args: readonly string[]): Promise
 }
 
 /**
- * `process.exit` waits for V8's background baseline compiler, which may itself be waiting for the main thread to collect
- * garbage (nodejs/node#54918). Earlier versions do not use that thread, and later ones might complain about the flag.
+ * `process.exit` waits for V8's background baseline compiler, which may be waiting for the main thread to collect
+ * garbage (nodejs/node#54918). Versions before 24 do not use that thread, and later ones might not know the flag.
  */
 function avoidDeadlockAtExit(): void {
   if (/^2[456]\./.test(process.versions.node))

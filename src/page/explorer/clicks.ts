@@ -3,8 +3,8 @@
 let clickedBox: DOMRect | null = null;
 
 /**
- * Ignores the later clicks of a double click that starts or ends on a button or link. A button with the class `repeats`,
- * such as "Next", counts each click that it receives. Text is still selected by a double click.
+ * Ignores the later clicks of a double click that starts or ends on a button or link. A button with the class
+ * `repeats`, such as "Next", counts each click that it receives. Text is still selected by a double click.
  */
 export function watchClicks(): void {
   let first: Element | undefined;
