@@ -1,5 +1,6 @@
 import type { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import { isOperatorCertificate } from '../../base/node-names.ts';
@@ -18,12 +19,13 @@ export function requireOwnDirectory(config: Config, configFile: string, director
   // `tls.ca` may exist only on the nodes.
   const caFiles = [config.tls?.ca ?? [], join(dirname(configFile), 'certs', 'ca.crt')].flat();
   const caFile = caFiles.find((file) => certificatesIn(file).length > 0);
-  const [operator] = certificatesIn(join(directory, 'admin.crt'));
-  const hasOtherName = operator !== undefined && !isOperatorCertificate(operator.subjectAltName, config.cluster);
   // During a rotation, a copy of ca.crt has only one of the two CAs.
-  const hasOtherCa =
-    caFile !== undefined && !certificatesIn(caFile).some((ca) => found.some((each) => each.raw.equals(ca.raw)));
-  if (!hasOtherCa && (!hasOtherName || config.tls?.ca === join(directory, 'ca.crt'))) return;
+  const isOwn =
+    caFile === undefined
+      ? hasNameOf(config, directory) && hasHostOf(config, directory)
+      : certificatesIn(caFile).some((ca) => found.some((each) => each.raw.equals(ca.raw))) &&
+        (caFile === config.tls?.ca || hasNameOf(config, directory));
+  if (isOwn) return;
   const meant = caFiles.map(dirname).find((each) => each !== directory && existsSync(join(each, 'ca.key')));
   throw new RaftkvError(
     'CERTIFICATES_EXIST',
@@ -32,6 +34,23 @@ export function requireOwnDirectory(config: Config, configFile: string, director
       ? "Pass --out with the directory of this cluster's ca.key, or with a new one."
       : `You probably meant --out ${shellQuote(meant)}.`,
   );
+}
+
+export function isValidForHost(certificate: X509Certificate, host: string): boolean {
+  return (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined;
+}
+
+function hasNameOf({ cluster }: Config, directory: string): boolean {
+  const [operator] = certificatesIn(join(directory, 'admin.crt'));
+  return operator === undefined || isOperatorCertificate(operator.subjectAltName, cluster);
+}
+
+/** Clusters often share the default name. One matching node is enough, because others may have been added or moved. */
+function hasHostOf({ nodes }: Config, directory: string): boolean {
+  const matches = nodes.flatMap(({ id, host }) =>
+    certificatesIn(join(directory, `node-${id}.crt`)).map((each) => isValidForHost(each, host)),
+  );
+  return matches.length === 0 || matches.includes(true);
 }
 
 /** Empty if the file is missing or unusable, which the command reports where it matters. */

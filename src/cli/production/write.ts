@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { lstatSync, readdirSync } from 'node:fs';
-import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import { readNodeTls, readOperatorTls } from '../../config/tls-files.ts';
+import { isValidForHost } from '../certificates/own-directory.ts';
 import { ensureDirectory, type FileToWrite, remove, replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
 import { printError } from '../terminal/output.ts';
 import { clientBundles, type FileTree, isGeneratedPath, machineBundles } from './contents.ts';
@@ -31,7 +31,7 @@ export async function writeBundles(configFile: string): Promise<string[]> {
 /** Nodes do not check host names, so a cluster with the wrong one looks healthy while clients reject the node. */
 function validateCertificate({ tls, config }: OperatorDirectory, { id, host }: NodeConfig): void {
   const certificate = new X509Certificate(readNodeTls(tls, config, id).identity.cert);
-  if ((isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined) return;
+  if (isValidForHost(certificate, host)) return;
   const problem = `the certificate of node ${id} is not valid for its host ${host}, so clients would reject it`;
   throw new RaftkvError('TLS_INVALID', problem, 'Run `raftkv certs --renew`, and then ./push.sh.');
 }

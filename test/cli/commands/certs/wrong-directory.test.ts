@@ -25,8 +25,8 @@ const certs = (...args: string[]) => runCommandInProcess(['certs', ...args]);
 const stagingFiles = () =>
   readdirSync(pathOf('staging/certs')).map((name) => readFileSync(pathOf('staging/certs', name), 'utf8'));
 
-function configure(file: string, cluster: string, tlsDirectory: string, ids = [1]): string {
-  const nodes = ids.map((id) => ({ id, host: '127.0.0.1', clientPort: id, peerPort: id + 3, adminPort: id + 6 }));
+function configure(file: string, cluster: string, tlsDirectory: string, ids = [1], host = '127.0.0.1'): string {
+  const nodes = ids.map((id) => ({ id, host, clientPort: id, peerPort: id + 3, adminPort: id + 6 }));
   mkdirSync(pathOf(file, '..'), { recursive: true });
   writeFileSync(pathOf(file), JSON.stringify({ cluster, nodes, tls: tlsSettingsFor(tlsDirectory) }));
   return pathOf(file);
@@ -67,6 +67,13 @@ describe("with another cluster's configuration", () => {
   it('goes by the name if that CA is not on this machine', async () => {
     const before = stagingFiles();
     const config = configure('staging/prod.json', 'prod', ON_THE_NODES);
+    expect(await certs('--renew', '--config', config)).toMatchObject({ code: 1 });
+    expect(stagingFiles()).toEqual(before);
+  });
+
+  it('goes by the hosts if the name is the same too', async () => {
+    const before = stagingFiles();
+    const config = configure('prod/cluster.json', 'staging', 'certs', [1], 'prod-1');
     expect(await certs('--renew', '--config', config)).toMatchObject({ code: 1 });
     expect(stagingFiles()).toEqual(before);
   });
