@@ -146,7 +146,9 @@ function reportNothingToReplace(
     const remedy = `Name the old node first. To replace node ${id}, run \`raftkv member replace ${id} ${replaces}\`.`;
     throw new RaftkvError('MEMBER_CHANGE_REFUSED', `${outcome} is not a member`, remedy);
   }
-  print(json ? jsonText(view) : `${capitalize(outcome)} has already been removed.\n`);
+  const text = `${capitalize(outcome)} has already been removed.`;
+  if (json) printError(text);
+  print(json ? jsonText(view) : `${text}\n`);
 }
 
 /** Returns the advice to print if the command exits before the change is complete. */
@@ -250,7 +252,9 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
     );
   }
   const removedId = change.op === 'remove' ? change.id : change.op === 'add' ? change.replaces : 0;
-  if (removedId !== 0) {
+  if (removedId !== 0 && change.op === 'add' && !wait) {
+    steps.push(`Keep node ${removedId} and its data until it is no longer listed there.`);
+  } else if (removedId !== 0) {
     const listed = isListed(removedId) ? ' Remove it from cluster.json.' : '';
     steps.push(`The process of node ${removedId} exits automatically; its data directory can be deleted.${listed}`);
   }

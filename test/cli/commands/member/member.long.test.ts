@@ -450,6 +450,13 @@ describe('raftkv member replace', () => {
     expect(output).toBe('Nothing was changed: node 9 is already a voter, and node 4 has already been removed.\n');
   });
 
+  it('advises keeping the old node if it does not wait for the change', async () => {
+    await cluster(serves([membersBody(three), membersBody([...three, learner9(0, { replaces: 3 })])]));
+    await memberReplaceCommand(3, 9, options({ wait: false }));
+    expect(output).toContain('Keep node 3 and its data');
+    expect(output).not.toContain('deleted');
+  });
+
   it('rejects replacing a node with itself', async () => {
     const [admin] = await cluster(serves([membersBody(three)]));
     await expect(memberReplaceCommand(3, 3, options())).rejects.toThrow(UsageError);
