@@ -16,17 +16,17 @@ import type { Config } from '../../config/schema.ts';
 export function requireOwnDirectory(config: Config, configFile: string, directory: string): void {
   const found = certificatesIn(join(directory, 'ca.crt'));
   if (found.length === 0) return;
-  // `tls.ca` may exist only on the nodes.
-  const caFiles = [config.tls?.ca ?? [], join(dirname(configFile), 'certs', 'ca.crt')].flat();
-  const caFile = caFiles.find((file) => certificatesIn(file).length > 0);
   // During a rotation, a copy of ca.crt has only one of the two CAs.
-  const isOwn =
-    caFile === undefined
-      ? hasNameOf(config, directory) && hasHostOf(config, directory)
-      : certificatesIn(caFile).some((ca) => found.some((each) => each.raw.equals(ca.raw))) &&
-        (caFile === config.tls?.ca || hasNameOf(config, directory));
-  if (isOwn) return;
-  const meant = caFiles.map(dirname).find((each) => each !== directory && existsSync(join(each, 'ca.key')));
+  const hasSameCa = (file: string) => certificatesIn(file).some((ca) => found.some((each) => each.raw.equals(ca.raw)));
+  if (config.tls !== undefined && hasSameCa(config.tls.ca)) return;
+  // `tls.ca` may exist only on the nodes.
+  const besideConfig = join(dirname(configFile), 'certs', 'ca.crt');
+  const meant = [config.tls?.ca ?? besideConfig, besideConfig]
+    .filter((file) => !hasSameCa(file))
+    .map(dirname)
+    .find((each) => existsSync(join(each, 'ca.key')));
+  const hasOwnHosts = hasSameCa(besideConfig) || hasHostOf(config, directory);
+  if (meant === undefined && hasOwnHosts && hasNameOf(config, directory)) return;
   throw new RaftkvError(
     'CERTIFICATES_EXIST',
     `${directory} seems to belong to another cluster than ${configFile}; nothing was written`,

@@ -85,6 +85,19 @@ describe("with another cluster's configuration", () => {
 });
 
 describe("with the cluster's own configuration", () => {
+  it('renews with a new CA that has not been deployed yet', async () => {
+    configure('staging/cluster.json', 'staging', '.');
+    copyFileSync('certs/ca.crt', 'ca.crt');
+    rmSync('certs', { recursive: true });
+    await certs();
+    expect(await certs('--renew')).toMatchObject({ code: 0 });
+  });
+
+  it('renews after the cluster has been renamed and moved', async () => {
+    configure('staging/cluster.json', 'shop', 'certs', [1], 'db-1');
+    expect(await certs('--renew')).toMatchObject({ code: 0 });
+  });
+
   it.each([
     ['in place', 'staging/cluster.json', 'certs'],
     ['a copy elsewhere', 'etc/cluster.json', '.'],
