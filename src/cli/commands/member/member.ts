@@ -41,6 +41,8 @@ export interface AddOptions extends ChangeOptions, AddressOptions {
 const POLL_INTERVAL_MS = 300;
 /** How long a deposed leader may keep reporting an outdated membership: a few election timeouts. */
 const STALE_MS_MAX = 2_000;
+const UPDATE_APPLICATIONS =
+  "Update your applications' node lists: a client that starts knows only the addresses in its list.";
 
 export async function memberListCommand(options: MemberOptions): Promise<void> {
   const { client, config } = await connectMembersClient(options);
@@ -120,7 +122,7 @@ async function applyChange(
   const isInProgress = (change.op === 'add' || change.op === 'update') && isChangeApplied(before, change);
   if (!isInProgress) await client.change(change);
   else if (change.op === 'add' && change.replaces !== 0 && memberChangePhaseOf(before, change, 0).name === 'done')
-    return reportNothingToReplace(before, change, options);
+    return reportNothingToReplace(config, before, change, options);
   const after = await watcher.view();
   const { wait, json } = options;
   const view = wait ? await waitForChange(watcher, change, after, json) : after;
@@ -137,18 +139,20 @@ async function applyChange(
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 function reportNothingToReplace(
+  config: Config,
   view: MembersBody,
   { id, replaces }: MemberChange & { readonly op: 'add' },
   { json }: ChangeOptions,
 ): void {
   const outcome = `nothing was changed: node ${id} is already a voter, and node ${replaces}`;
   if (!view.configuration.removed.includes(replaces)) {
-    const remedy = `Name the old node first. To replace node ${id}, run \`raftkv member replace ${id} ${replaces}\`.`;
+    const remedy = `The old node comes first. If you swapped the ids, run \`raftkv member replace ${id} ${replaces}\`.`;
     throw new RaftkvError('MEMBER_CHANGE_REFUSED', `${outcome} is not a member`, remedy);
   }
   const text = `${capitalize(outcome)} has already been removed.`;
   if (json) printError(text);
-  print(json ? jsonText(view) : `${text}\n`);
+  const listed = findNode(config, replaces) === undefined ? '' : `Remove node ${replaces} from cluster.json.\n`;
+  print(json ? jsonText(view) : `${text} ${describeFaultTolerance(config, view)}\n${listed}${UPDATE_APPLICATIONS}\n`);
 }
 
 /** Returns the advice to print if the command exits before the change is complete. */
@@ -258,7 +262,6 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
     const listed = isListed(removedId) ? ' Remove it from cluster.json.' : '';
     steps.push(`The process of node ${removedId} exits automatically; its data directory can be deleted.${listed}`);
   }
-  if (removedId !== 0 || change.op === 'update')
-    steps.push("Update your applications' node lists: a client that starts knows only the addresses in its list.");
+  if (removedId !== 0 || change.op === 'update') steps.push(UPDATE_APPLICATIONS);
   return steps.map((step) => `${step}\n`).join('');
 }

@@ -447,7 +447,9 @@ describe('raftkv member replace', () => {
     const view = membersBody([...three, memberView(9, { address: address9 })]);
     await cluster(serves([{ ...view, configuration: { ...view.configuration, removed: [4] } }]));
     await memberReplaceCommand(4, 9, options());
-    expect(output).toBe('Nothing was changed: node 9 is already a voter, and node 4 has already been removed.\n');
+    expect(output).toContain('Nothing was changed: node 9 is already a voter, and node 4 has already been removed.');
+    expect(output).toContain("Update your applications'");
+    expect(output).not.toContain('deleted');
   });
 
   it('advises keeping the old node if it does not wait for the change', async () => {
