@@ -133,7 +133,8 @@ function describeValueWithDash(error: unknown, args: readonly string[]): string[
   const isMisread =
     code === 'commander.unknownOption' || (code === 'CONFIG_NOT_FOUND' && args.some((arg) => /^-c./.test(arg)));
   if (!isMisread) return [];
-  if (args[0] === 'lock') return ['Note: put -- before a key that starts with a dash.', ...separatorNotes()];
+  if (args[0] === 'lock' && /unknown option '-[^-]/.test(String(error)))
+    return ['Note: put -- before a key that starts with a dash.', ...separatorNotes()];
   if (args[0] !== 'cli') return [];
   if (args.some((arg) => /^--pattern(=|$)/.test(arg))) return ['Note: to search for keys, use --match.'];
   return [
