@@ -17,6 +17,7 @@ export const RELEASES = [
   { version: '1.3.1', commit: 'a8e0f78f', level: 10 },
   { version: '1.3.2', commit: '3b3e94eb', level: 10 },
   { version: '1.3.3', commit: '3459acf1', level: 10 },
+  { version: '1.3.4', commit: 'f134cc56', level: 10 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
