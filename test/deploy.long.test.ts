@@ -91,6 +91,13 @@ describe('the image', () => {
     expect(readFileSync(join(root, '.ci/run'), 'utf8')).toMatch(new RegExp(`^NODE_VERSIONS=.*[( ]${major}\\.`, 'm'));
   });
 
+  it('trusts no network, unlike the compose file, which publishes its ports only on loopback', () => {
+    expect(dockerfile).not.toContain('TRUSTED_NETWORK');
+    const { services } = parse(readText('docker/compose.yaml'), { merge: true });
+    const node = { environment: { RAFTKV_TRUSTED_NETWORK: 'true' }, ports: [expect.stringMatching(/^127\.0\.0\.1:/)] };
+    expect(Object.values(services)).toMatchObject([node, node, node]);
+  });
+
   it('has a temporary directory, and flush_all disabled, in each node of the compose file', () => {
     const { services } = parse(readText('docker/compose.yaml'), { merge: true });
     const node = { volumes: expect.arrayContaining(['/tmp']), environment: { RAFTKV_FLUSH_ENABLED: 'false' } };

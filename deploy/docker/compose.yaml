@@ -6,6 +6,12 @@
 
 name: raftkv
 
+x-environment: &environment
+  # The nodes have neither TLS nor passwords, so every container on their network, and every user of this machine, has
+  # full access. Before you publish a port beyond 127.0.0.1, secure the nodes and remove this line.
+  RAFTKV_TRUSTED_NETWORK: 'true'
+  RAFTKV_FLUSH_ENABLED: 'false'
+
 x-node: &node
   # No shared image name, because concurrent builds of the same name can fail.
   build:
@@ -29,19 +35,19 @@ services:
   node-1:
     <<: *node
     hostname: node-1
-    environment: { RAFTKV_ID: '1', RAFTKV_FLUSH_ENABLED: 'false' }
+    environment: { <<: *environment, RAFTKV_ID: '1' }
     ports: ['127.0.0.1:11211:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-1:/var/lib/raftkv', /tmp]
   node-2:
     <<: *node
     hostname: node-2
-    environment: { RAFTKV_ID: '2', RAFTKV_FLUSH_ENABLED: 'false' }
+    environment: { <<: *environment, RAFTKV_ID: '2' }
     ports: ['127.0.0.1:11212:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-2:/var/lib/raftkv', /tmp]
   node-3:
     <<: *node
     hostname: node-3
-    environment: { RAFTKV_ID: '3', RAFTKV_FLUSH_ENABLED: 'false' }
+    environment: { <<: *environment, RAFTKV_ID: '3' }
     ports: ['127.0.0.1:11213:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-3:/var/lib/raftkv', /tmp]
 

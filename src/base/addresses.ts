@@ -62,7 +62,7 @@ export function mayBeSameHost(first: string, second: string): boolean {
 }
 
 export function isLoopback(host: string): boolean {
-  return /^(127(\.\d+){3}|::1)$/.test(comparableHost(host));
+  return /^(127(\.\d+){3}|::1|::ffff:7f[\da-f]{2}:[\da-f]+)$/.test(comparableHost(host));
 }
 
 /** Whether `host` is an address or the name of this machine. Other names would need a DNS lookup, and do not count. */
@@ -127,17 +127,26 @@ const DNS_RETRY_DELAY_MS = 1_000;
 const RETRYABLE_DNS_ERROR_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
 
 /**
- * Starts `server` listening and resolves with its port. If `host` does not resolve yet, logs a warning and retries
- * indefinitely.
+ * Starts `server` listening and resolves with its port.
  * @throws RaftkvError PORT_UNAVAILABLE, or the signal's reason if it is aborted
  */
 export async function listen(server: Server, options: ListenOptions): Promise<number> {
-  const { host, clock, logger, signal } = options;
+  const failure = await listenOnAddresses(server, await waitForListenAddresses(options), options);
+  if (failure !== null) throw portUnavailableError(failure, options);
+  return (server.address() as AddressInfo).port;
+}
+
+/**
+ * Returns the addresses that `listen` binds. If `host` does not resolve yet, logs a warning and retries indefinitely.
+ * @throws RaftkvError PORT_UNAVAILABLE, or the signal's reason if it is aborted
+ */
+export async function waitForListenAddresses(options: ListenOptions): Promise<readonly string[]> {
+  const { host, clock, logger, signal, lookup } = options;
   for (let attempts = 1; ; attempts++) {
-    const failure = await tryToListen(server, options);
-    if (failure === null) return (server.address() as AddressInfo).port;
-    if (!RETRYABLE_DNS_ERROR_CODES.includes(failure.code ?? '')) throw portUnavailableError(failure, options);
-    if (attempts === 1) logger.warn({ host, why: failure.message }, `waiting for the name ${host} to be resolved`);
+    const found = await findListenAddresses(host, lookup);
+    if (!('message' in found)) return found;
+    if (!RETRYABLE_DNS_ERROR_CODES.includes(found.code ?? '')) throw portUnavailableError(found, options);
+    if (attempts === 1) logger.warn({ host, why: found.message }, `waiting for the name ${host} to be resolved`);
     await new Promise<void>((resolve) => {
       clock.after(DNS_RETRY_DELAY_MS, resolve);
     });
@@ -145,19 +154,20 @@ export async function listen(server: Server, options: ListenOptions): Promise<nu
   }
 }
 
-type ListenFailure = NodeJS.ErrnoException | null;
-
-function tryToListen(server: Server, options: ListenOptions): Promise<ListenFailure> {
-  const { host, lookup = lookupHost } = options;
-  if (isIP(host) !== 0) return listenOnAddresses(server, [host], options);
+/** Looks up the addresses that `listen` binds for `host`, without retrying. */
+export async function findListenAddresses(
+  host: string,
+  lookup = lookupHost,
+): Promise<readonly string[] | NodeJS.ErrnoException> {
+  if (isIP(host) !== 0) return [host];
   return new Promise((resolve) => {
     lookup(host, { all: host.toLowerCase() === 'localhost' }, (error, found) => {
-      if (error !== null) return resolve(error);
-      const addresses = Array.isArray(found) ? found.map(({ address }) => address) : [String(found)];
-      resolve(listenOnAddresses(server, addresses, options));
+      resolve(error ?? (Array.isArray(found) ? found.map(({ address }) => address) : [String(found)]));
     });
   });
 }
+
+type ListenFailure = NodeJS.ErrnoException | null;
 
 /** The errors for an address that this machine lacks. For example, many hosts files list ::1 even without IPv6. */
 const NO_SUCH_ADDRESS_CODES = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];

@@ -17,6 +17,11 @@ export interface ClusterConfig {
    */
   readonly permissionsFile?: string;
   /**
+   * Whether everyone who can reach the node's ports may read and change all data. If false, a node does not start while
+   * a port that listens beyond loopback requires neither a password nor a certificate. Default: false.
+   */
+  readonly trustedNetwork?: boolean;
+  /**
    * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
    * none are allowed.
    */

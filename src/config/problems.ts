@@ -3,13 +3,12 @@ import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
 import { didYouMean, previewValue } from '../base/errors.ts';
-import { nodesText } from '../base/format.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
 import { isSamePath } from '../base/user-input.ts';
-import { hasOptionalHttpPort, httpListenHost } from './http-port.ts';
-import { type Config, listenHost, type NodeConfig } from './schema.ts';
+import { hasOptionalHttpPort } from './http-port.ts';
+import type { Config } from './schema.ts';
 
 /** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */
 
@@ -116,13 +115,7 @@ export function crossFieldWarnings(config: Config): string[] {
       `nodes: ${count} nodes survive ${failures}, the same as ${count - 1}; an odd number is better: ${count - 1} or ${count + 1}`,
     );
   }
-  warnings.push(...hostWarnings(config.nodes), ...directoryWarnings(config), ...securityWarnings(config));
-  // Even a single node listens on its peer port.
-  if (config.permissionsFile !== undefined && (config.tls?.peers ?? 'plain') === 'plain') {
-    warnings.push(
-      'permissionsFile: without tls for peers: anyone who can reach a peer port can bypass the permissions',
-    );
-  }
+  warnings.push(...hostWarnings(config.nodes), ...directoryWarnings(config));
   const longestElectionWaitMs = 2 * config.electionTimeoutMs;
   if (config.requestTimeoutMs < longestElectionWaitMs) {
     warnings.push(
@@ -151,53 +144,6 @@ function hostWarnings(nodes: Config['nodes']): string[] {
     if (twin === undefined) return [];
     return `nodes[${i}].host: ${host} and ${twin.host} look like one machine, but their nodes use the same ports`;
   });
-}
-
-/**
- * Warns when one security setting is undermined by another. Using none at all is a documented choice, and gets no
- * warning.
- */
-function securityWarnings(config: Config): string[] {
-  const { nodes, authFile, tls } = config;
-  const isPlain = (port: 'clients' | 'admin' | 'peers') => (tls?.[port] ?? 'plain') === 'plain';
-  if (authFile === undefined) {
-    const warnings = [...openPortWarnings(config, 'http'), ...openPortWarnings(config, 'admin')];
-    if (tls === undefined || tls.admin === 'mutual') return warnings;
-    return [
-      ...warnings,
-      `tls.admin: ${tls.admin} without an authFile: anyone who can reach an admin port can read all data and change the members`,
-    ];
-  }
-  const isExposed = (port: DataPort) => nodes.some((node) => isOnNetwork(config, node, port));
-  const ports: string[] = [];
-  if (isPlain('clients') && (isExposed('client') || isExposed('http'))) ports.push('clients');
-  if (isPlain('admin') && isExposed('admin')) ports.push('admin');
-  const consequences = ports.length > 0 ? ['passwords and data are sent unencrypted'] : [];
-  if (nodes.length > 1 && isPlain('peers')) {
-    ports.push('peers');
-    consequences.push('anyone who can reach a peer port can read and change all data');
-  }
-  if (ports.length === 0) return [];
-  return [`authFile: without tls for ${ports.join(', ')}: ${consequences.join(', and ')}`];
-}
-
-type DataPort = 'client' | 'admin' | 'http';
-
-function isOnNetwork(config: Config, node: NodeConfig, port: DataPort): boolean {
-  const host = port === 'http' ? httpListenHost(config, node) : listenHost(node, port);
-  return node[`${port}Port`] !== undefined && !isLoopback(host);
-}
-
-/** For a cluster without passwords. A client port on loopback shows that the data is not meant for the network. */
-function openPortWarnings(config: Config, port: 'admin' | 'http'): string[] {
-  if (config.tls?.[port === 'http' ? 'clients' : 'admin'] === 'mutual') return [];
-  const open = config.nodes.filter((node) => !isOnNetwork(config, node, 'client') && isOnNetwork(config, node, port));
-  if (open.length === 0) return [];
-  const access = port === 'http' ? 'read and change all data' : 'read all data and change the members';
-  return [
-    `${port}Port: the network can ${access} without a password, although clientPort is on loopback; ` +
-      `set "${port}ListenHost": "127.0.0.1" on ${nodesText(open.map(({ id }) => id))}, or add an authFile`,
-  ];
 }
 
 function nodeProblems(config: Config): Problem[] {

@@ -237,6 +237,11 @@ export const configSchema = z.strictObject(
      */
     permissionsFile: z.optional(pathSchema('file')),
     /**
+     * Whether everyone who can reach the node's ports may read and change all data. If false, a node does not start
+     * while a port that listens beyond loopback requires neither a password nor a certificate.
+     */
+    trustedNetwork: z._default(z.boolean({ error: 'must be true or false' }), false),
+    /**
      * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
      * none are allowed.
      */

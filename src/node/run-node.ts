@@ -1,10 +1,11 @@
 import { readFile } from 'node:fs/promises';
-import { hostAndPort, isLoopback, isThisMachine } from '../base/addresses.ts';
+import { hostAndPort, isLoopback, isThisMachine, waitForListenAddresses } from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
 import { describeVersion, packageFile, readVersion } from '../base/package.ts';
 import type { TlsIdentity } from '../base/tls.ts';
+import { requireProtectedPorts } from '../config/exposure.ts';
 import { findNode, nodeDirectory, toMemberRecord } from '../config/load.ts';
 import { filePermissionWarnings } from '../config/problems.ts';
 import { type Config, listenHost, type NodeConfig } from '../config/schema.ts';
@@ -85,6 +86,9 @@ interface NodeAssembly {
 export const runNode: RunNode = async (config, nodeId, context) => {
   const node = findNode(config, nodeId);
   if (node === undefined) throw new RaftkvError('CONFIG_INVALID', `the cluster has no node ${nodeId}`);
+  await requireProtectedPorts(config, node, (port) =>
+    waitForListenAddresses({ ...port, clock: systemClock, logger: context.logger, signal: context.interrupted }),
+  );
   const secrets = await loadSecrets(config, node.id, { logger: context.logger, clock: systemClock });
   // Logged before the store is loaded, which may get the node killed.
   const memoryWarning = memoryWarningOf(config);

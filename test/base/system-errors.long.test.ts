@@ -27,7 +27,7 @@ afterEach(() => fs.rmSync(folder, { recursive: true }));
 describe.runIf(hasStrace)('a failing system call', () => {
   async function certs(straceOptions: readonly string[]) {
     const config = join(folder, 'cluster.json');
-    await runCommandInProcess(['init', '--hosts', 'a', '--out', config]);
+    await runCommandInProcess(['init', '--hosts', '127.0.0.1', '--out', config]);
     return runCommand(['certs', '--config', config, '--out', join(folder, 'new/certs')], ['strace', ...straceOptions]);
   }
 

@@ -123,6 +123,7 @@ export function fakeConfig(nodeCount: number): Config {
   return {
     cluster: 'fake',
     dataDir: '/nowhere',
+    trustedNetwork: false,
     nodes: Array.from({ length: nodeCount }, (_, i) => ({
       id: i + 1,
       host: '127.0.0.1',

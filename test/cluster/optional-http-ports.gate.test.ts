@@ -16,6 +16,7 @@ const PRELUDE = `
   ip address add ${NETWORK}/32 dev lo
   rm cluster.json
   file=cluster.json
+  export RAFTKV_TRUSTED_NETWORK=true
   edit() { jq "$1" $file >edited && mv edited $file; }
   start() {
     : >log
@@ -23,7 +24,7 @@ const PRELUDE = `
     until grep -q 'the cluster is serving' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.1; done
   }
   put() { if curl -fs -X PUT -d x "http://$1/items/a" >/dev/null; then echo "$1 stores"; else echo "$1 is closed"; fi; }
-  warnings() { jq -r 'select(.level == "warn") | .msg | select(test("^[a-z]+Port:|without HTTP"))' log; }
+  warnings() { jq -r 'select(.level == "warn") | .msg | select(test("without HTTP"))' log; }
   link() { jq -r 'select(.msg == "the cluster is serving") | "spawn links to \\(.dataPage)"' log; }
   live_link() { sed -n '/^data: /{s///p;q}' <(curl -sN "http://$1/events") | jq -r '"live page links to \\(.http.port)"'; }
 `;
@@ -117,15 +118,11 @@ describe.skipIf(UNSHARE === undefined)('HTTP ports (needs network namespaces, ip
   it.each([
     ['with --http', 'raftkv init --nodes 1 --http >/dev/null', 15211],
     ['by changing them', "raftkv init --nodes 1 >/dev/null; edit '.nodes[].httpPort = 8080'", 8080],
-  ])('that the user asked for %s listen on host, with a warning, or fail', async (_, create, port) => {
+  ])('that the user asked for %s listen on host, or fail', async (_, create, port) => {
     const script = `
       ${create}; ${RESTRICT}; start; put ${NETWORK}:${port}; warnings
       mkdir second; cp cluster.json second; cd second; edit '.nodes[] |= (${movePorts(100)})'
       raftkv node --id 1 >log || tail -n 1 log | jq -r .code`;
-    expect(await run(script)).toEqual([
-      `${NETWORK}:${port} stores`,
-      expect.stringContaining('set "httpListenHost": "127.0.0.1" on node 1'),
-      'PORT_UNAVAILABLE',
-    ]);
+    expect(await run(script)).toEqual([`${NETWORK}:${port} stores`, 'PORT_UNAVAILABLE']);
   });
 });

@@ -72,7 +72,7 @@ function startPod(id: number): Pod {
   ip('-n', namespace, 'address', 'add', `${address}/16`, 'dev', 'eth0');
   ip('-n', namespace, 'link', 'set', 'eth0', 'up');
   const files = 'mount --bind /run/resolv.conf /etc/resolv.conf && mount --bind /run/hosts /etc/hosts';
-  const command = `hostname raftkv-${id} && ${files} && exec "$0" "$@"`;
+  const command = `hostname raftkv-${id} && ${files} && RAFTKV_TRUSTED_NETWORK=true exec "$0" "$@"`;
   const node = [process.execPath, join(ROOT, 'bin/raftkv.js'), 'node', '--id-from-hostname', '--config', CONFIG];
   const args = ['netns', 'exec', namespace, 'unshare', '--uts', 'sh', '-c', command, ...node, '--data-dir', folder];
   const child = spawn('ip', args, { stdio: ['ignore', 'pipe', 'inherit'] });

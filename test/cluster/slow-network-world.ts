@@ -74,7 +74,7 @@ function run(where: 'near' | 'far', ...args: string[]): ChildProcess {
 }
 
 function writeConfig(ids: readonly number[]): void {
-  const settings = { cluster: 'lines', dataDir: join(folder, 'data'), walSegmentBytes: 32 * MIB };
+  const settings = { cluster: 'lines', trustedNetwork: true, dataDir: join(folder, 'data'), walSegmentBytes: 32 * MIB };
   writeFileSync(CONFIG, JSON.stringify({ ...settings, nodes: ids.map(nodeOf) }));
 }
 

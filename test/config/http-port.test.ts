@@ -37,22 +37,3 @@ describe('an optional HTTP port', () => {
     expect(config.nodes.filter((node) => yieldsHttpPort(config, node)).map(({ id }) => id)).toEqual(ids);
   });
 });
-
-describe('a client port on loopback', () => {
-  const tls = { ca: 'a', cert: 'b', key: 'c' };
-
-  it.each([
-    [{}, {}, ['httpListenHost', 'adminListenHost']],
-    [{ httpListenHost: '127.0.0.1' }, {}, ['adminListenHost']],
-    [{ adminListenHost: 'localhost' }, {}, ['httpListenHost']],
-    [{ httpPort: undefined }, {}, ['adminListenHost']],
-    [{ clientListenHost: undefined }, {}, []],
-    [{}, { authFile: 'users' }, []],
-    [{}, { tls }, []],
-    [{}, { tls: { ...tls, clients: 'encrypted' } }, ['httpListenHost']],
-    [{}, { tls: { ...tls, admin: 'encrypted' } }, ['adminListenHost']],
-  ])('with %j and %j gets warnings that name %j', (change, settings, names) => {
-    const { warnings } = load([{ clientListenHost: '127.0.0.1', httpPort: 80, ...change }], settings);
-    expect(warnings.flatMap((warning) => warning.match(/\w+ListenHost/g) ?? [])).toEqual(names);
-  });
-});

@@ -108,7 +108,7 @@ describe('push.sh --restart', () => {
 
 it("a node that is set up by hand warns if Debian's hosts file hides it from its peers", async () => {
   await hosts.run('laptop', `scp ${TARBALL} db-1:`);
-  await onServer(`${INSTALL}; raftkv init --hosts db-1,laptop
+  await onServer(`${INSTALL}; RAFTKV_TRUSTED_NETWORK=true raftkv init --hosts db-1,laptop
     sudo useradd --system raftkv
     sudo install -D -m 644 cluster.json /etc/raftkv/cluster.json
     sudo install -m 644 /usr/local/lib/node_modules/raftkv/deploy/systemd/raftkv@.service /etc/systemd/system`);

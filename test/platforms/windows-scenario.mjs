@@ -186,8 +186,8 @@ const steps = {
   },
 
   async 'creates and replaces configuration files and keys'() {
-    await raftkv('init', '--hosts', 'a', '--out', 'other.json');
-    await assert.rejects(raftkv('init', '--hosts', 'a', '--out', 'other.json'), { stderr: /FILE_IN_THE_WAY/ });
+    await raftkv('init', '--hosts', 'a', '--tls', '--out', 'other.json');
+    await assert.rejects(raftkv('init', '--hosts', 'a', '--tls', '--out', 'other.json'), { stderr: /FILE_IN_THE_WAY/ });
     const certs = ['certs', '--config', 'other.json', '--out', 'new/certs'];
     await raftkv(...certs);
     const key = readFileSync('new/certs/ca.key', 'utf8');

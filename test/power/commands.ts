@@ -11,7 +11,7 @@ export const NO_SYNCS = ['--require', join(import.meta.dirname, 'no-syncs.cjs')]
 const KILLED_AFTER_KEY = ['--require', join(import.meta.dirname, 'killed-after-key.cjs')];
 
 const COMMANDS = [
-  'init --hosts a',
+  'init --hosts a --tls',
   'certs',
   'certs --new-authority',
   'certs --renew',

@@ -96,6 +96,9 @@ spec:
           args: [node, --id-from-hostname]
           env:
             - { name: NODE_OPTIONS, value: --disable-sigusr1 }
+            # The nodes have neither TLS nor passwords, so every pod that can reach them can read and change all data.
+            # The tls overlay secures them, and turns this off.
+            - { name: RAFTKV_TRUSTED_NETWORK, value: 'true' }
             # Disables flush_all, which would let any client delete all items.
             - { name: RAFTKV_FLUSH_ENABLED, value: 'false' }
           ports:

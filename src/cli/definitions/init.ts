@@ -14,7 +14,8 @@ export function addInitCommand(program: Command): void {
     .description(
       'Creates the configuration of a new cluster, including commonly changed settings. For a cluster on this ' +
         'machine, it picks other ports and another data directory if the defaults are taken. With --production, it creates a ' +
-        'directory named after the cluster (default: production), and contacts no host.',
+        'directory named after the cluster (default: production), and contacts no host. Hosts other than this ' +
+        "machine's loopback addresses need --tls, --production or RAFTKV_TRUSTED_NETWORK=true.",
     )
     .addOption(
       new Option('--nodes <number>', 'number of nodes, all on this machine (default: 3)')

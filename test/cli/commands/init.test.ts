@@ -16,6 +16,7 @@ beforeEach(async () => {
   block = await reservePorts(16);
 });
 afterEach(() => {
+  vi.unstubAllEnvs();
   block.release();
   rmSync(folder, { recursive: true });
 });
@@ -60,6 +61,26 @@ describe('raftkv init', () => {
     expect(printed).not.toContain('taken');
   });
 
+  it.each([undefined, 'false'])('refuses network hosts without TLS if RAFTKV_TRUSTED_NETWORK is %s', async (value) => {
+    vi.stubEnv('RAFTKV_TRUSTED_NETWORK', value);
+    await expect(init({ hosts: ['127.0.0.1', 'db-2'] })).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
+      remedy: expect.stringMatching(/--tls.*RAFTKV_TRUSTED_NETWORK=true/),
+    });
+    expect(readdirSync(folder)).toEqual([]);
+  });
+
+  it.each([
+    [{ hosts: ['db-1'] }, true],
+    [{ hosts: ['db-1'], tls: true }, false],
+    [{ hosts: ['localhost'] }, false],
+    [{}, false],
+  ])('with RAFTKV_TRUSTED_NETWORK and %j, writes the setting only if it is needed', async (options, isWritten) => {
+    vi.stubEnv('RAFTKV_TRUSTED_NETWORK', 'true');
+    expect((await init(options)).trustedNetwork).toBe(isWritten);
+    expect(printed.includes('"trustedNetwork": true')).toBe(isWritten);
+  });
+
   it('writes no machine-specific paths', async () => {
     await init({});
     expect(JSON.parse(readFileSync(join(folder, 'cluster.json'), 'utf8'))).not.toHaveProperty('$schema');
@@ -78,7 +99,7 @@ describe('raftkv init', () => {
     ]);
     expect(printed).toContain(`taken; using clientPort ${clientPort + 1}; httpPort ${defaults().httpPort + 1}.`);
     expect(printed).toContain('taken; using raftkv-data-2.');
-    const remote = await init({ hosts: ['db-1'], out: 'remote.json' });
+    const remote = await init({ hosts: ['db-1'], tls: true, out: 'remote.json' });
     expect(remote).toMatchObject({ nodes: [firstPorts()], dataDir: join(folder, 'raftkv-data') });
   });
 
@@ -97,8 +118,8 @@ describe('raftkv init', () => {
     [{ http: true }, true],
     [{ http: false }, false],
     [{ hosts: ['127.0.0.1'] }, true],
-    [{ hosts: ['db-1'] }, false],
-    [{ hosts: ['db-1'], http: true }, true],
+    [{ hosts: ['db-1'], tls: true }, false],
+    [{ hosts: ['db-1'], tls: true, http: true }, true],
   ])('with %j, adds an HTTP port: %s', async (options, hasHttp) => {
     expect((await init(options)).nodes[0]?.httpPort).toBe(hasHttp ? defaults().httpPort : undefined);
     expect(printed).not.toContain('default ports');
@@ -125,7 +146,7 @@ describe('raftkv init', () => {
   });
 
   it('puts one node on each host, and prints the command to run on each', async () => {
-    const { cluster, nodes } = await init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'] });
+    const { cluster, nodes } = await init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'], tls: true });
     expect(cluster).toBe('shop');
     expect(nodes.map(({ host }) => host)).toEqual(['db-1', 'db-2', 'db-3']);
     expect(printed).toMatch(/raftkv node --id 2 --config .*cluster\.json"? +on db-2\n/);

@@ -1,9 +1,10 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { isLoopback, isSameHost } from '../../../base/addresses.ts';
+import { RaftkvError } from '../../../base/errors.ts';
 import { shellQuote } from '../../../base/shell.ts';
 import { isSamePath } from '../../../base/user-input.ts';
-import { loadConfig, validateConfigObject } from '../../../config/load.ts';
+import { loadConfig, readEnvironment, validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
 import { createFile } from '../../files/durable-files.ts';
 import {
@@ -81,12 +82,14 @@ export async function initCommand(options: InitOptions, defaults = DEFAULT_PORTS
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
   const nodes = await createNodes(options, defaults, others.flatMap(localPortsOf));
+  const needsTrust = !tls && nodes.some(({ host }) => !isLoopback(host));
   const dataDir = hosts === undefined ? unusedDataDir(directory, others) : DATA_DIR;
   const settings = {
     $schema: relativeSchema(out),
     cluster,
     dataDir: `./${dataDir}`,
     ...EXAMPLE_SETTINGS,
+    ...(needsTrust && { trustedNetwork: true }),
     ...(tls && { tls: tlsSettingsFor('certs') }),
     ...(archive && { archive: archiveSettingsFor(dataDir) }),
     ...(options.http === undefined && optionalHttpSettings(nodes)),
@@ -95,12 +98,26 @@ export async function initCommand(options: InitOptions, defaults = DEFAULT_PORTS
     { cluster, nodes },
     { cluster: '--cluster', nodes: hosts === undefined ? '--nodes' : '--hosts' },
   );
+  if (needsTrust) requireTrustedNetwork();
   warnIfHidingCluster(out, others, defaults.httpPort);
   await createFile(out, formatConfig(settings, nodes));
   for (const warning of loadConfig({ file: out, environment: {} }).warnings) printError(warning);
+  if (needsTrust) print(`${out} has "trustedNetwork": true, because RAFTKV_TRUSTED_NETWORK is set.\n`);
   if (hosts === undefined) print(describeMovedPorts(nodes, defaults, others));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
   print(describeCreatedConfig(out, nodes, { isLocal: hosts === undefined, tls, archive }));
+}
+
+/** The nodes would refuse to start. Names count as network addresses, because only their machines can resolve them. */
+function requireTrustedNetwork(): void {
+  const { settings } = readEnvironment(process.env);
+  if (settings.some(({ name, value }) => name === 'RAFTKV_TRUSTED_NETWORK' && value === true)) return;
+  throw new RaftkvError(
+    'CONFIG_INVALID',
+    'without TLS, anyone who can reach the machines of --hosts could read and change all data',
+    'Add --tls, or --production for passwords and backups too. If you trust everyone on that network, run this ' +
+      'command with RAFTKV_TRUSTED_NETWORK=true instead.',
+  );
 }
 
 async function createNodes(

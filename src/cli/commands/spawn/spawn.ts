@@ -1,9 +1,11 @@
 import { existsSync } from 'node:fs';
 import { styleText } from 'node:util';
+import { findListenAddresses } from '../../../base/addresses.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { packageFile } from '../../../base/package.ts';
+import { requireProtectedPorts } from '../../../config/exposure.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { findLocalLockHolder } from '../../../offline/directory.ts';
@@ -60,6 +62,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
     const remedy = 'Set it to the directory for continuous backup, or remove the other archive settings.';
     throw new RaftkvError('CONFIG_INVALID', `${options.config}: archive.dir is missing`, remedy);
   }
+  await Promise.all(config.nodes.map((node) => requireProtectedPorts(config, node, findKnownAddresses)));
   await requireClusterStopped(config, systemClock, logger);
   await ignoreInGit(config.dataDir);
   if (config.archive?.dir !== undefined) await ignoreInGit(config.archive.dir);
@@ -123,6 +126,12 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   // The reader has closed the pipe, as in `raftkv spawn | head`. This never counts as one of two Ctrl-Cs, because a
   // single one also ends the reader of `raftkv spawn | tee log`.
   process.stdout.once('error', () => void stop('closed output'));
+}
+
+/** A name that does not resolve yet must not delay the other nodes. Its node waits for it, and checks it then. */
+async function findKnownAddresses({ host }: { readonly host: string }): Promise<readonly string[]> {
+  const found = await findListenAddresses(host);
+  return 'message' in found ? [] : found;
 }
 
 function archiverArguments(file: string, { logLevel }: CommonOptions): string[] {

@@ -26,7 +26,7 @@ interface SpawnerOptions {
   onMajorityUnlisted: StartupListener['onMajorityUnlisted'];
   /** Called whenever no node is running. */
   onAllDown?(): void;
-  /** Called when every node has failed repeatedly without ever opening its ports. */
+  /** Called when every node has refused to start, or has failed repeatedly without ever opening its ports. */
   onAllFailedToStart(): void;
 }
 

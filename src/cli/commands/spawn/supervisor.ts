@@ -9,8 +9,8 @@ import {
 } from '../../../node/messages.ts';
 
 /**
- * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster is
- * not restarted.
+ * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster, or
+ * that refuses to expose its data, is not restarted.
  *
  *   fork → running → exited → backoff → fork …
  *                  ↘ stop command → exited, or SIGKILL after a timeout
@@ -66,6 +66,7 @@ export class Supervisor {
   #consecutiveFailures = 0;
   #reportedState = INITIAL_NODE_STATE;
   #hasListened = false;
+  #hasRefused = false;
   #isStopping = false;
   #cancelRestart = () => {};
   /** Set by `stop`, and called when the process has exited. */
@@ -134,7 +135,7 @@ export class Supervisor {
   }
 
   get cannotStart(): boolean {
-    return !this.#hasListened && this.#consecutiveFailures >= START_FAILURES_MAX;
+    return this.#hasRefused || (!this.#hasListened && this.#consecutiveFailures >= START_FAILURES_MAX);
   }
 
   /** Tells the node to reload its passwords and certificates. A node that is down reads them when it restarts. */
@@ -191,12 +192,18 @@ export class Supervisor {
   #handleExit(child: ChildProcess | undefined, clean: boolean, exitFields: object, outcome: string): void {
     if (child !== this.#child) return;
     const { nodeId, logger, onChange } = this.#options;
-    const { isRemoved } = this.#reportedState;
+    const { isRemoved, fatal } = this.#reportedState;
     this.#child = undefined;
+    this.#hasRefused = fatal?.isFinal === true;
     this.#reportedState = { ...INITIAL_NODE_STATE, isRemoved };
     if (this.#isStopping) this.#onStopped(clean);
     else if (isRemoved && clean)
       logger.info(childFields(nodeId), `${childName(nodeId)} was removed from the cluster; not restarting it`);
+    else if (this.#hasRefused)
+      logger.error(
+        childFields(nodeId),
+        `${childName(nodeId)} refuses to start; correct the configuration, and restart the cluster`,
+      );
     else this.#restartLater(exitFields, outcome);
     onChange();
   }

@@ -1,0 +1,78 @@
+import { hostAndPort, isLoopback, type ListenOptions } from '../base/addresses.ts';
+import { RaftkvError } from '../base/errors.ts';
+import { httpListenHost, yieldsHttpPort } from './http-port.ts';
+import { type Config, listenHost, type NodeConfig } from './schema.ts';
+
+/**
+ * Keeps a node from opening its data to the network by accident. A port that gives access to data must listen on
+ * loopback or authenticate its clients, unless the configuration has `trustedNetwork`. The probe port shows no data.
+ */
+
+/** The ports that give access to data, each with the field of `tls` that has its mode. */
+const TLS_FIELDS = { client: 'clients', http: 'clients', admin: 'admin', peer: 'peers' } as const;
+
+type PortKind = keyof typeof TLS_FIELDS;
+
+interface DataPort extends Pick<ListenOptions, 'host' | 'port' | 'portName' | 'setting'> {
+  readonly kind: PortKind;
+}
+
+export class ExposedPortError extends RaftkvError {}
+
+/**
+ * @param findAddresses returns the addresses that a port binds. A name proves nothing: a machine's own name may resolve
+ * to loopback, and `localhost` to a network address.
+ * @throws ExposedPortError CONFIG_INVALID
+ */
+export async function requireProtectedPorts(
+  config: Config,
+  node: NodeConfig,
+  findAddresses: (port: DataPort) => Promise<readonly string[]>,
+): Promise<void> {
+  if (config.trustedNetwork) return;
+  const exposed: DataPort[] = [];
+  for (const port of dataPortsOf(config, node)) {
+    if (isAuthenticated(config, port.kind)) continue;
+    const address = (await findAddresses(port)).find((each) => !isLoopback(each));
+    if (address !== undefined) exposed.push({ ...port, host: address });
+  }
+  if (exposed.length === 0) return;
+  const ports = exposed.map(({ setting, host, port }) => `${setting} ${hostAndPort(host, port)}`);
+  throw new ExposedPortError(
+    'CONFIG_INVALID',
+    `node ${node.id} would give its data to anyone on the network, without authentication, on ${ports.join(', ')}`,
+    `${describeProtection(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
+      'RAFTKV_TRUSTED_NETWORK=true, or "trustedNetwork": true in cluster.json. See docs/guides/security.md.',
+  );
+}
+
+function dataPortsOf(config: Config, node: NodeConfig): DataPort[] {
+  const describe = (kind: PortKind, port: number, host = listenHost(node, kind)): DataPort => ({
+    kind,
+    host,
+    port,
+    portName: `${kind === 'http' ? 'HTTP' : kind} port`,
+    setting: `${kind}Port`,
+  });
+  const ports = [
+    describe('client', node.clientPort),
+    describe('peer', node.peerPort),
+    describe('admin', node.adminPort),
+  ];
+  if (node.httpPort === undefined || yieldsHttpPort(config, node)) return ports;
+  return [...ports, describe('http', node.httpPort, httpListenHost(config, node))];
+}
+
+/** Nodes do not log in to each other, so passwords leave the peer port open. */
+function isAuthenticated({ tls, authFile }: Config, kind: PortKind): boolean {
+  return tls?.[TLS_FIELDS[kind]] === 'mutual' || (authFile !== undefined && kind !== 'peer');
+}
+
+function describeProtection({ tls }: Config, exposed: readonly DataPort[]): string {
+  const fields = new Set(exposed.map(({ kind }) => `tls.${TLS_FIELDS[kind]}`));
+  const certificates =
+    tls === undefined ? 'Turn on TLS with `raftkv certs`' : `Set ${[...fields].join(' and ')} to "mutual"`;
+  return fields.has('tls.peers')
+    ? `${certificates}; passwords do not protect the peer port.`
+    : `${certificates}, or add an authFile.`;
+}

@@ -1,0 +1,130 @@
+/** The scenarios of exposed-ports.gate.test.ts. This process runs in new network, mount and process namespaces. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '../../src/library/main.ts';
+
+const ROOT = join(import.meta.dirname, '../..');
+const BIN = join(ROOT, 'bin/raftkv.js');
+const HOSTS = ['192.0.2.1', '192.0.2.2', '192.0.2.3'];
+const PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
+const LAUNCHERS = {
+  node: [BIN, 'node', '--id', '1'],
+  spawn: [BIN, 'spawn'],
+  startNode: [
+    '--eval',
+    `require(${JSON.stringify(join(ROOT, 'dist/library.cjs'))})
+      .startNode({ id: 1, config: require('./cluster.json') })
+      .then(() => console.log('"serving"'), (error) => {
+        console.log(error.code, error.message, error.remedy);
+        process.exitCode = 1;
+      })`,
+  ],
+};
+
+const [scenario, directory = '', argument = ''] = process.argv.slice(2);
+process.chdir(directory);
+execFileSync('ip', ['link', 'set', 'lo', 'up']);
+for (const host of HOSTS) execFileSync('ip', ['address', 'add', `${host}/32`, 'dev', 'lo']);
+
+const writeConfig = (settings: object) => writeFileSync('cluster.json', JSON.stringify({ cluster: 'a', ...settings }));
+
+/** Starts a process, and waits until it serves or exits. */
+async function launch(args: string[], trusts?: string) {
+  const child = spawn(process.execPath, args, { env: { ...process.env, RAFTKV_TRUSTED_NETWORK: trusts } });
+  const closed = once(child, 'close');
+  let text = '';
+  await new Promise((resolve) => {
+    void closed.then(resolve);
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (chunk) => {
+        text += chunk;
+        if (text.includes('"serving"')) resolve(null);
+      });
+  });
+  const stop = async () => {
+    child.kill();
+    await closed;
+  };
+  return { exit: child.exitCode, text, stop };
+}
+
+interface Changes {
+  readonly settings?: object;
+  readonly node?: object;
+  readonly trusts?: string;
+  readonly launcher?: keyof typeof LAUNCHERS;
+}
+
+async function startEach(configurations: [string, Changes][]) {
+  writeFileSync('hosts', `${HOSTS[0]} db-1 localhost\n127.0.1.1 laptop\n`);
+  execFileSync('mount', ['--bind', 'hosts', '/etc/hosts']);
+  writeFileSync('users.txt', 'ada:secret\n', { mode: 0o600 });
+  const base = { id: 1, host: HOSTS[0], ...PORTS, httpPort: 15_211 };
+  writeConfig({ nodes: [base] });
+  execFileSync(process.execPath, [BIN, 'certs']);
+  const outcomes: Record<string, object> = {};
+  for (const [name, { settings, node, trusts, launcher = 'node' }] of configurations) {
+    writeConfig({ dataDir: 'raftkv-data', ...settings, nodes: [{ ...base, ...node }] });
+    const { exit, text, stop } = await launch(LAUNCHERS[launcher], trusts);
+    outcomes[name] = { exit, text: exit === null ? '' : text, hasData: existsSync('raftkv-data') };
+    await stop();
+    rmSync('raftkv-data', { recursive: true, force: true });
+  }
+  return outcomes;
+}
+
+const WRITERS = 8;
+const WRITES_PER_STEP = 200;
+
+function describeFiles(folder: string): string {
+  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
+  return names.map((name) => `${name} ${statSync(join(folder, name)).mtimeMs}`).join('\n');
+}
+
+async function upgrade(releasedBin: string) {
+  writeConfig({ nodes: HOSTS.map((host, i) => ({ id: i + 1, host, ...PORTS })) });
+  const start = (bin: string, id: number, trusts?: string) => launch([bin, 'node', '--id', `${id}`], trusts);
+  const nodes = await Promise.all([1, 2, 3].map((id) => start(releasedBin, id, 'true')));
+  const store = connect({ nodes: HOSTS.map((host) => `${host}:${PORTS.clientPort}`), timeoutMs: 60_000 });
+  await store.set('counter', '0');
+  const failures: string[] = [];
+  let acknowledged = 0;
+  let isDone = false;
+  const writers = Array.from({ length: WRITERS }, async () => {
+    while (!isDone && failures.length === 0) {
+      await store.incr('counter').then(
+        () => acknowledged++,
+        (error) => failures.push(String(error)),
+      );
+    }
+  });
+  const serveWrites = async () => {
+    const goal = acknowledged + WRITES_PER_STEP;
+    while (acknowledged < goal && failures.length === 0) await sleep(10);
+  };
+
+  await serveWrites();
+  await nodes[0]?.stop();
+  const before = describeFiles('data/node-1');
+  const refused = await start(BIN, 1);
+  await serveWrites();
+  const isDataUnchanged = describeFiles('data/node-1') === before;
+  await refused.stop();
+  for (const [i, node] of nodes.entries()) {
+    await node.stop();
+    const { exit, text } = await start(BIN, i + 1, 'true');
+    if (exit !== null) failures.push(text);
+    await serveWrites();
+  }
+  isDone = true;
+  await Promise.all(writers);
+  const counter = Number(await store.get('counter'));
+  return { exitWithoutVariable: refused.exit, isDataUnchanged, failures, acknowledged, counter };
+}
+
+const result = scenario === 'start' ? await startEach(JSON.parse(argument)) : await upgrade(argument);
+// The nodes end with the namespace.
+process.stdout.write(JSON.stringify(result), () => process.exit(0));
