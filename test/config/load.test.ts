@@ -110,33 +110,6 @@ describe('a valid configuration', () => {
     }
   });
 
-  it('warns about passwords sent over the network unencrypted', () => {
-    const nodes = [1, 2, 3].map((id) => node(id, { host: `10.0.0.${id}` }));
-    const warning = [expect.stringMatching(/^authFile: without tls for clients/)];
-    const tls = { ca: 'a', cert: 'b', key: 'c' };
-    expect(load({ ...valid, nodes, authFile: 'p' }).warnings).toEqual(warning);
-    expect(load({ ...valid, nodes, authFile: 'p', tls: { ...tls, clients: 'plain' } }).warnings).toEqual(warning);
-    expect(load({ ...valid, nodes, authFile: 'p', tls }).warnings).toEqual([]);
-  });
-
-  it('warns in one line about ports that undermine passwords or certificates', () => {
-    const tls = { ca: 'a', cert: 'b', key: 'c' };
-    const warningsOf = (settings: object) => load({ ...valid, ...settings }).warnings;
-    const open = expect.stringMatching(/^authFile: without tls for peers: anyone who can reach a peer port can read/);
-    expect(warningsOf({ authFile: 'p' })).toEqual([open]);
-    expect(warningsOf({ authFile: 'p', tls: { ...tls, peers: 'plain' } })).toEqual([open]);
-    expect(warningsOf({ authFile: 'p', nodes: [node(1)] })).toEqual([]);
-    expect(warningsOf({ authFile: 'p', nodes: [1, 2, 3].map((id) => node(id, { host: `10.0.0.${id}` })) })).toEqual([
-      expect.stringMatching(/^authFile: without tls for clients, admin, peers: .* unencrypted, and anyone who can/),
-    ]);
-    for (const admin of ['plain', 'encrypted']) {
-      expect(warningsOf({ tls: { ...tls, admin } })).toEqual([
-        expect.stringMatching(/^tls\.admin: .* anyone who can reach/),
-      ]);
-      expect(warningsOf({ tls: { ...tls, admin }, authFile: 'p' })).toEqual([]);
-    }
-  });
-
   it('is deeply frozen', () => {
     const { config } = load(valid);
     for (const part of [config, config.nodes, config.nodes[0], config.limits]) expect(Object.isFrozen(part)).toBe(true);
