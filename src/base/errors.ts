@@ -14,6 +14,7 @@ export type ErrorCode =
   | 'DATA_DIR_LOST'
   | 'DATA_DIR_FOREIGN'
   | 'DATA_DIR_NOT_EMPTY'
+  | 'DATA_OVERLOOKED'
   | 'FORMAT_UNSUPPORTED'
   | 'META_DAMAGED'
   | 'WAL_DAMAGED'
@@ -166,7 +167,7 @@ export function didYouMean(name: string, known: readonly string[]): string {
 }
 
 /** Counts the insertions, deletions, substitutions and adjacent transpositions that turn `a` into `b`. */
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   let beforePrevious: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, column) => column);
   for (let row = 1; row <= a.length; row++) {

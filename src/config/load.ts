@@ -6,6 +6,7 @@ import { describeFileError, systemErrorCode, unreadableFileRemedy } from '../bas
 import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { isRecord, locateValues, parseJson } from './json.ts';
+import { isMisspelling } from './misspelling.ts';
 import {
   crossFieldProblems,
   crossFieldWarnings,
@@ -24,7 +25,8 @@ import { readTextFile } from './text-files.ts';
  *   defaults → cluster.json → RAFTKV_* → flags ⇒ one Config: validated, with absolute paths, frozen
  *
  * Either every field is valid and the same object serves for the life of the process, or a single error lists every
- * invalid field and where it was set. Conflicts between fields are checked once each field is valid on its own.
+ * invalid field and where it was set. Duplicate and misspelled settings are reported first, because they leave the
+ * intended values unknown. Conflicts between fields are checked once each field is valid on its own.
  */
 
 export interface Flags {
@@ -61,6 +63,8 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   // `$schema` is only for editors, and is not a setting.
   if (isRecord(raw)) delete raw['$schema'];
   const fromEnvironment = readEnvironment(environment);
+  const mistakes = [...duplicateProblems(text), ...fromEnvironment.problems];
+  if (mistakes.length > 0) throw invalidConfigError(file, mistakes, new Map());
   const overridden = overrideWarnings(raw, fromEnvironment.settings, file);
   /** For each overridden field, the environment variable or flag that set it. */
   const origins = new Map<string, string>();
@@ -81,7 +85,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
       (name) => `environment: ${name} has no effect, because this command uses ${file}`,
     ),
   ];
-  const warnings = [...usageWarnings, ...overridden, ...duplicateWarnings(text, file), ...checked.warnings];
+  const warnings = [...usageWarnings, ...overridden, ...checked.warnings];
   return { config, file: path, warnings, usageWarnings };
 }
 
@@ -94,12 +98,15 @@ function overrideWarnings(raw: unknown, settings: readonly EnvironmentSetting[],
   });
 }
 
-/** These are not errors, because released versions start with such a file. */
-function duplicateWarnings(text: string, file: string): string[] {
+/** `JSON.parse` keeps the last value, although whoever edits the file may only see the first. */
+function duplicateProblems(text: string): Problem[] {
   const { duplicates, lineOf } = locateValues(text);
-  const describe = (field: Problem['path']) =>
-    `${formatPath(field)}: appears more than once in ${file}; only the value in line ${lineOf(field)} is used`;
-  return [...new Set(duplicates.map(describe))];
+  const pathsByField = new Map(duplicates.map((path) => [formatPath(path), path]));
+  pathsByField.delete('$schema');
+  return [...pathsByField.values()].map((path) => ({
+    path,
+    message: `appears more than once, last in line ${lineOf(path)}; keep only one`,
+  }));
 }
 
 /**
@@ -254,10 +261,14 @@ export const ENV_VARIABLES: readonly EnvironmentVariable[] = envVariablesForSche
 
 export function readEnvironment(environment: Readonly<Record<string, string | undefined>>): {
   readonly settings: readonly EnvironmentSetting[];
+  /** One for each unknown variable. */
   readonly warnings: readonly string[];
+  /** The unknown variables that are misspelled settings. */
+  readonly problems: readonly Problem[];
 } {
   const settings: EnvironmentSetting[] = [];
   const warnings: string[] = [];
+  const problems: Problem[] = [];
   const byName = new Map(ENV_VARIABLES.map((variable) => [variable.name, variable]));
   for (const [name, value] of Object.entries(environment)) {
     if (!name.startsWith(ENV_VARIABLE_PREFIX) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
@@ -265,6 +276,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
     if (variable === undefined) {
       if (isServiceLink(name, value)) continue;
       warnings.push(`environment: ${name} is unknown and has no effect${suggestVariableName(name)}`);
+      problems.push(...misspellingProblems(name));
       continue;
     }
     const text = unquote(value);
@@ -272,7 +284,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
     const isPath = PATH_FIELDS.includes(formatPath(variable.path)) && text !== '';
     settings.push({ name, path: variable.path, value: isPath ? value : variable.parse(text) });
   }
-  return { settings, warnings };
+  return { settings, warnings, problems };
 }
 
 /** Kubernetes sets these variables in every pod of a namespace, for each Service whose name starts with `raftkv`. */
@@ -280,13 +292,20 @@ function isServiceLink(name: string, value: string): boolean {
   return /_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_TCP/.test(name) || (name.endsWith('_PORT') && value.startsWith('tcp://'));
 }
 
+function misspellingProblems(name: string): Problem[] {
+  const intended = ENV_VARIABLES.find((variable) => isMisspelling(withoutPrefix(name), withoutPrefix(variable.name)));
+  if (intended === undefined) return [];
+  return [{ path: [], message: `environment: ${name} is unknown; rename it to ${intended.name}, or unset it` }];
+}
+
+function withoutPrefix(name: string): string {
+  return name.slice(ENV_VARIABLE_PREFIX.length);
+}
+
 /** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */
 function suggestVariableName(name: string): string {
   const known = [...ENV_VARIABLES.map((variable) => variable.name), ...CLI_ONLY_ENV_VARIABLES];
-  const closest = closestMatch(
-    name.slice(ENV_VARIABLE_PREFIX.length),
-    known.map((knownName) => knownName.slice(ENV_VARIABLE_PREFIX.length)),
-  );
+  const closest = closestMatch(withoutPrefix(name), known.map(withoutPrefix));
   return closest === undefined ? '' : `; did you mean ${ENV_VARIABLE_PREFIX}${closest}?`;
 }
 

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { readEnvironment } from '../../src/config/load.ts';
+import { ENV_VARIABLES, readEnvironment } from '../../src/config/load.ts';
+import { isMisspelling } from '../../src/config/misspelling.ts';
 
 describe('environment variables', () => {
   it('are parsed as numbers only for numeric fields', () => {
@@ -10,6 +11,11 @@ describe('environment variables', () => {
   it('are parsed as booleans only from true and false', () => {
     const values = ['true', 'false', 'no', '0', ''].map((text) => readEnvironment({ RAFTKV_FLUSH_ENABLED: text }));
     expect(values.map(({ settings }) => settings[0]?.value)).toEqual([true, false, 'no', '0', '']);
+  });
+
+  it('never look like misspellings of each other, so that an older release starts with a new one set', () => {
+    const names = ENV_VARIABLES.map(({ name }) => name.replace('RAFTKV_', ''));
+    for (const name of names) expect(names.filter((other) => isMisspelling(name, other))).toEqual([name]);
   });
 
   it('pass a malformed number through for the schema to reject', () => {

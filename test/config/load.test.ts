@@ -399,21 +399,82 @@ describe('warnings', () => {
   });
 
   it('flag an unknown variable and suggest the closest known one', () => {
-    const environment = { RAFTKV_LOGLEVEL: 'x', RAFTKV_CONFIG: 'f', RAFTKV_ID: '1', OTHER: 'y', RAFTKV_QQQ: '' };
+    const environment = { RAFTKV_LOGGING_LEVEL: 'x', RAFTKV_CONFIG: 'f', RAFTKV_ID: '1', OTHER: 'y', RAFTKV_QQQ: '' };
     expect(load(valid, { environment }).warnings).toEqual([
-      'environment: RAFTKV_LOGLEVEL is unknown and has no effect; did you mean RAFTKV_LOG_LEVEL?',
+      'environment: RAFTKV_LOGGING_LEVEL is unknown and has no effect; did you mean RAFTKV_LOG_LEVEL?',
       'environment: RAFTKV_QQQ is unknown and has no effect',
     ]);
   });
 });
 
-describe('a hand-edited configuration', () => {
-  it('gets a warning for a repeated field, whose last value is used', () => {
-    const { config, warnings } = load(
-      `{"flushEnabled": false,\n"flushEnabled": true,${JSON.stringify(valid).slice(1)}`,
+describe('an unknown variable', () => {
+  it.each([
+    ['RAFTKV_AUTHFILE', 'RAFTKV_AUTH_FILE'],
+    ['RAFTKV_authFile', 'RAFTKV_AUTH_FILE'],
+    ['RAFTKV__AUTH-FILE ', 'RAFTKV_AUTH_FILE'],
+    ['RAFTKV_AUHT_FILE', 'RAFTKV_AUTH_FILE'],
+    ['RAFTKV_AUTH_FILES', 'RAFTKV_AUTH_FILE'],
+    ['RAFTKV_PERMISSION_FILE', 'RAFTKV_PERMISSIONS_FILE'],
+    ['RAFTKV_DATADIR', 'RAFTKV_DATA_DIR'],
+    ['RAFTKV_DATE_DIR', 'RAFTKV_DATA_DIR'],
+    ['RAFTKV_TLSCA', 'RAFTKV_TLS_CA'],
+    ['RAFTKV_FLUSH_ENABLE', 'RAFTKV_FLUSH_ENABLED'],
+    ['RAFTKV_LIMIT_STORE_BYTES_MAX', 'RAFTKV_LIMITS_STORE_BYTES_MAX'],
+  ])('is rejected if it is %j, a misspelling of %s', (name, intended) => {
+    const extra = { environment: { [name]: 'x' } };
+    expect(failure(valid, extra).code).toBe('CONFIG_INVALID');
+    expect(problems(valid, extra)).toEqual([`environment: ${name} is unknown; rename it to ${intended}, or unset it`]);
+  });
+
+  it.each([
+    ['an application', 'HOST HOSTS USER VERSION PORT URLS IDS PASSWORDS CONFIGS CLUSTERS CLUSTER_ID TIMEOUT_MS'],
+    ['a script', 'DATA DATA_DIR2 DATA_DIR_1 LOG_FILE LOG_DIR MTLS_CERT COMMIT SEED RUNS SECONDS'],
+    ['a newer release', 'TLS_CRL TLS_CN TLS_CLIENT_CA TLS_CLIENT_CRL OAUTH_FILE AUDIT_FILE META_DIR ARCHIVE_URL'],
+    ['a newer limit', 'LIMITS_KEY_BYTES_MAX LIMITS_ITEMS_MAX LIMITS_WATCHES_PER_USER_MAX LIMITS_CONNECTIONS_MIN'],
+  ])('only gets a warning if it belongs to %s', (_owner, words) => {
+    const names = words.split(' ').map((word) => `RAFTKV_${word}`);
+    const environment = Object.fromEntries(names.map((name) => [name, '1']));
+    expect(load(valid, { environment }).warnings).toEqual(
+      names.map((name) => expect.stringContaining(`${name} is unknown and has no effect`)),
     );
-    expect(config.flushEnabled).toBe(true);
-    expect(warnings).toEqual([expect.stringMatching(/^flushEnabled: appears more than once .* line 2 is used/)]);
+  });
+
+  it('is ignored if Kubernetes sets it for a Service', () => {
+    const environment = {
+      RAFTKV_SERVICE_HOST: '10.0.0.1',
+      RAFTKV_CLUSTER_PORT: 'tcp://10.0.0.1:11211',
+      RAFTKV_ARCHIVE_METRIC_PORT: 'tcp://10.0.0.2:9100',
+      RAFTKV_PORT_11211_TCP_ADDR: '10.0.0.1',
+    };
+    expect(load(valid, { environment }).warnings).toEqual([]);
+  });
+});
+
+describe('a hand-edited configuration', () => {
+  const withLines = (...lines: string[]) => `{${lines.join(',\n')},\n${JSON.stringify(valid).slice(1)}`;
+
+  it('is rejected for a repeated setting, at any depth', () => {
+    const limits = '"limits": { "watchersMax": 1, "watchersMax": 2, "watchersMax": 3 }';
+    const text = withLines('"flushEnabled": false', '"flushEnabled": true', limits);
+    expect(failure(text).code).toBe('CONFIG_INVALID');
+    expect(problems(text)).toEqual([
+      'flushEnabled: appears more than once, last in line 2; keep only one',
+      'limits.watchersMax: appears more than once, last in line 3; keep only one',
+    ]);
+    expect(problems(JSON.stringify(valid).replace('"id":2', '"id":2,"id":4'))).toEqual([
+      expect.stringMatching(/^nodes\[1\]\.id: appears more than once/),
+    ]);
+  });
+
+  it('is rejected for a repeated setting that a variable overrides', () => {
+    const text = withLines('"logLevel": "warn"', '"logLevel": "info"');
+    expect(problems(text, { environment: { RAFTKV_LOG_LEVEL: 'error' } })).toEqual([
+      expect.stringMatching(/^logLevel: appears more than once/),
+    ]);
+  });
+
+  it('may repeat $schema, which is not a setting', () => {
+    expect(load(withLines('"$schema": "a"', '"$schema": "b"')).warnings).toEqual([]);
   });
 
   it('is reported as invalid, however many mistakes it has', { tags: 'long' }, () => {
