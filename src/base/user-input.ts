@@ -1,6 +1,6 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { resolve } from 'node:path';
+import { dirname, relative, resolve } from 'node:path';
 import { printable } from './printable.ts';
 
 /** Normalizes paths and variables, which often reach us without passing through a shell. */
@@ -41,6 +41,27 @@ export function normalizePath(text: string, { source, isVariable, exists = exist
   if (syntax !== undefined) warnThat(`is taken literally, because ${syntax} is not expanded; write the full path`);
   else if (unquote(path) !== path) warnThat('has spaces or quotes around it, which count as part of the path');
   return path;
+}
+
+/** Lists the ways to split an absolute path into an ancestor and the rest, starting with the nearest ancestor. */
+function splitAtAncestors(path: string): { readonly ancestor: string; readonly rest: string }[] {
+  const splits = [];
+  for (let child = path; dirname(child) !== child; child = dirname(child))
+    splits.push({ ancestor: dirname(child), rest: relative(dirname(child), path) });
+  return splits;
+}
+
+/** Returns where an absolute path would lead if its quotes, padding or home directory had not been taken literally. */
+export function nonLiteralReadings(path: string): string[] {
+  const readings = splitAtAncestors(path).map(({ ancestor, rest }) => resolve(ancestor, expandHome(unquote(rest))));
+  return readings.filter((reading) => reading !== path);
+}
+
+/** Whether creating an absolute path would put shell syntax, quotes or padding into the name of a new directory. */
+export function wouldCreateLiteralName(path: string): boolean {
+  if (existsSync(path)) return false;
+  const missing = splitAtAncestors(path).find(({ ancestor }) => existsSync(ancestor))?.rest ?? '';
+  return SHELL_SYNTAX_PATTERN.test(missing) || unquote(missing) !== missing;
 }
 
 /** Whether two paths name the same file, also through symbolic links. */

@@ -207,7 +207,7 @@ export function checkEmpty(directory: string): void {
  * both versions.
  */
 const STAGING_DIRECTORY = 'unfinished';
-const REPLACEMENT_DIRECTORY = 'replacement';
+export const REPLACEMENT_DIRECTORY = 'replacement';
 /** The subdirectory of `REPLACEMENT_DIRECTORY` that collects the old files as they are swapped out. */
 const REPLACED_DIRECTORY = 'replaced';
 

@@ -1,4 +1,4 @@
-import { renameSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
@@ -39,18 +39,4 @@ it('brings all items back after every node has lost its meta file twice', async 
   await startAll();
   await until('all nodes to vote', async () => (await cluster.status(2))?.voters.length === 3 || undefined);
   expect((await cluster.command('cli', 'get', 'color')).stdout.trim()).toBe('green');
-});
-
-it('warns when a new cluster starts beside the data of other node ids, and only then', async () => {
-  cluster = await startCluster({ nodes: 1, quickElections: true });
-  const warnings = () => cluster.lines().filter((line) => line.includes('a new cluster starts without'));
-  await cluster.kill(1);
-  const old = cluster.directory(1).replace(/1$/, '11');
-  renameSync(cluster.directory(1), old);
-  for (let starts = 0; starts < 2; starts++) {
-    await cluster.start(1);
-    await cluster.serving(1);
-    await cluster.kill(1);
-  }
-  expect(warnings()).toEqual([expect.stringContaining(old)]);
 });

@@ -1,15 +1,13 @@
 import { execFile } from 'node:child_process';
 import type { Logger as PinoLogger } from 'pino';
 import { RaftkvError } from '../../base/errors.ts';
-import { nodesText } from '../../base/format.ts';
 import type { Logger } from '../../base/logger.ts';
 import { findNode, loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { fatalMessage, isSpawned, sendToParent } from '../../node/messages.ts';
 import { readOpenFilesMax, requireOpenFiles, resourceWarnings, tuneGarbageCollector } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
-import { explainNodeError, readOnlyDisk } from '../../offline/directory.ts';
-import { findOverlookedNodes } from '../files/unlisted-nodes.ts';
+import { explainNodeError } from '../../offline/directory.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type NodeOptions, requireNode } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
@@ -45,7 +43,6 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     // The spawner has already printed the configuration warnings.
     const shown = isSpawned() ? [] : warnings;
     for (const warning of [...shown, ...resourceWarnings(config, openFilesMax)]) logger.warn({}, warning);
-    await warnAboutOverlookedData(config, options, logger);
     await runNodeUntilExit(config, options, logger, runNode);
   } catch (error) {
     // A UsageError here means that cluster.json no longer lists this node.
@@ -53,19 +50,6 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     sendToParent({ ...fatalMessage(error), ...code });
     throw error;
   }
-}
-
-/** Changing the ids in the configuration file starts an empty cluster, which looks as if the data were gone. */
-async function warnAboutOverlookedData(config: Config, { id, join }: NodeOptions, logger: Logger): Promise<void> {
-  // Spawned nodes share one output, so only the first one warns.
-  if (join === true || (isSpawned() && id !== config.nodes[0]?.id)) return;
-  const ids = await findOverlookedNodes(readOnlyDisk, config);
-  if (ids.length === 0) return;
-  const directories = ids.map((each) => nodeDirectory(config, each)).join(', ');
-  logger.warn(
-    { remedy: 'To use that data, stop the nodes and put the old ids back into the configuration file.' },
-    `a new cluster starts without the data of ${nodesText(ids)}, which the configuration does not list; it stays in ${directories}`,
-  );
 }
 
 async function runNodeUntilExit(
