@@ -91,7 +91,9 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
     // The follower's hint skips the terms that cannot match. Doing the same on this log lets each rejection skip a
     // whole term, however many entries it has (§3.5).
     const possibleMatch = log.lastPossibleMatch(message.hintIndex, message.hintTerm);
-    if (progress.recordRejection(index, possibleMatch)) sendAppends(core, from, progress);
+    if (!progress.recordRejection(index, possibleMatch)) return;
+    reportLostEntries(core, from, progress);
+    sendAppends(core, from, progress);
     return;
   }
   const wasReplicating = progress.state === 'replicate';
@@ -101,6 +103,16 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   // `advanceCommit` does not notify followers in `probe`. Without this message, the follower would not apply committed
   // entries until the next append or heartbeat.
   if (!wasReplicating) sendCommit(core, from, progress);
+}
+
+/**
+ * Tells the operator, once, if a rejection has moved `nextIndex` back to an entry that the follower had acknowledged.
+ * The repair needs nothing special: the follower is treated like any other that lags.
+ */
+function reportLostEntries(core: Core, peer: NodeId, progress: Progress): void {
+  if (progress.nextIndex > progress.earlierMatchIndex) return;
+  core.effects.lostEntries = { peer, acknowledgedIndex: progress.earlierMatchIndex };
+  progress.earlierMatchIndex = 0;
 }
 
 /**
@@ -155,12 +167,13 @@ export function broadcastHeartbeat(core: Core): void {
   const { leading, log, term, id: from, clusterFull } = core;
   if (leading === null) return;
   const round = ++core.round;
-  for (const [to, { canVote, matchIndex, directoryId }] of leading.progress) {
+  for (const [to, { canVote, isConnected, matchIndex, directoryId }] of leading.progress) {
     // Cap the commit index at `matchIndex`, up to which the logs are known to match. If node 3 still has 7@2 from a
     // deposed leader while 7@3 is committed, a commit index of 7 would make it apply the wrong entry. For an ineligible
     // follower, `matchIndex` may describe a different data directory, so it learns the commit index only from appends,
-    // which check the log.
-    const commitIndex = canVote ? Math.min(matchIndex, log.commitIndex) : 0;
+    // which check the log. The same goes for a disconnected follower: a tick can come just before `linkUp`, so this
+    // heartbeat may travel on a new connection, to a disk that was rolled back and has 7@2 again.
+    const commitIndex = canVote && isConnected ? Math.min(matchIndex, log.commitIndex) : 0;
     send(core, { kind: 'heartbeat', from, to, term, commitIndex, directoryId, round, clusterFull });
   }
 }

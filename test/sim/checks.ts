@@ -85,6 +85,9 @@ export class ClusterChecks {
   truncations = 0;
   /** The node whose in-memory log a scenario corrupted most recently. */
   flippedNode: NodeId = NO_NODE;
+  /** The node whose disk was rolled back, and how often a leader has reported that. */
+  rolledBackNode: NodeId = NO_NODE;
+  rollbacksReported = 0;
   onStep: StepListener = () => {};
   readonly members: MemberChecks;
   readonly levels: LevelChecks;
@@ -172,7 +175,7 @@ export class ClusterChecks {
       checkStep(before, core);
     });
     if (before.role === 'leader' && core.role === 'leader') {
-      this.#checkLeading(core, before.commitIndex, matched);
+      this.#checkLeading(core, input, before.commitIndex, matched);
       this.#reads.check(core, input, effects, before.round, rounds);
       if (input.kind === 'propose') this.#checkBacklog(core, effects, unpersistedBytes);
       this.time.appended(incarnation, core, effects.append);
@@ -182,6 +185,7 @@ export class ClusterChecks {
     for (const entry of effects.append) this.#checkEntry(core, entry.index, entry.term, entry.bytes);
     if (effects.difference !== null && this.flippedNode === NO_NODE)
       this.#world.fail('log matching', `node ${core.id} reports that its log differs from the leader's`);
+    if (effects.lostEntries) this.#checkLostEntries(core, effects.lostEntries.peer);
     this.members.stepped(core, effects, wasIneligible);
     this.levels.stepped(incarnation, core, effects);
     this.members.checkHeartbeat(core, input, before.commitIndex);
@@ -206,7 +210,7 @@ export class ClusterChecks {
   }
 
   /** Checks the invariants that a leader must maintain from one step to the next. */
-  #checkLeading(core: Core, committedBefore: number, matchedBefore: ReadonlyMap<Progress, number>): void {
+  #checkLeading(core: Core, input: Input, committedBefore: number, matchedBefore: ReadonlyMap<Progress, number>): void {
     const { log, leading, id } = core;
     if (log.commitIndex > committedBefore && log.termAt(log.commitIndex) !== core.term) {
       this.#world.fail(
@@ -214,8 +218,9 @@ export class ClusterChecks {
         `leader ${id} commits entry ${log.commitIndex} of an earlier term by counting replicas`,
       );
     }
-    // A different data directory has its own progress object.
-    if ([...matchedBefore].some(([progress, match]) => progress.matchIndex < match)) {
+    // A different data directory has its own progress object, and a new connection starts over.
+    const reconnected = input.kind === 'linkUp' ? leading?.progress.get(input.peer) : undefined;
+    if ([...matchedBefore].some(([progress, match]) => progress !== reconnected && progress.matchIndex < match)) {
       this.#world.fail('monotonic match index', `leader ${id} decreased a follower's match index`);
     }
     if ((leading?.transfer?.deadline ?? Infinity) < core.now) {
@@ -260,12 +265,20 @@ export class ClusterChecks {
    */
   #checkSlowDiskTransfer({ id, log, leading }: Core, to: NodeId): void {
     this.slowDiskTransfers++;
-    const matchIndex = leading?.progress.get(to)?.matchIndex ?? 0;
-    if (leading?.transfer?.force !== true && matchIndex <= log.persistedIndex)
+    const progress = leading?.progress.get(to);
+    // What the node acknowledged before it reconnected shows the speed of its disk just as well.
+    const acknowledgedIndex = Math.max(progress?.matchIndex ?? 0, progress?.earlierMatchIndex ?? 0);
+    if (leading?.transfer?.force !== true && acknowledgedIndex <= log.persistedIndex)
       this.#world.fail(
         'leadership transfer target',
         `leader ${id} transfers leadership to node ${to}, whose disk is no faster`,
       );
+  }
+
+  /** Checks that no crash, reconnect or delayed message is mistaken for a rolled-back disk. */
+  #checkLostEntries({ id }: Core, peer: NodeId): void {
+    if (peer === this.rolledBackNode) this.rollbacksReported++;
+    else this.#world.fail('no false rollback reports', `leader ${id} reports that node ${peer} has lost entries`);
   }
 
   #checkElected(core: Core): void {

@@ -61,6 +61,11 @@ export class Durability {
     this.#adopt(written);
   }
 
+  /** Forgets what a directory has persisted, because an earlier copy of it is put back. */
+  rolledBack({ id, eligibility }: Core): void {
+    this.#directories.delete(keyOf(id, eligibility.directoryId));
+  }
+
   /** Entries must not reach the disk before their term does, or a restarted node could take part in that term again. */
   writing(core: Core, reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void {
     const term = hardState?.term ?? this.#submittedTerms.get(core) ?? 0;

@@ -170,6 +170,12 @@ export class Network {
     return port.main.connections.get(to)?.remoteSideOf(port).port.incarnation.binary ?? null;
   }
 
+  /** Whether `from` has a new connection to `to` whose handshake it has yet to complete. */
+  isConnecting(from: number, to: number): boolean {
+    const port = this.#ports.get(from);
+    return port?.main.connections.has(to) === true && !port.isUp('main', to);
+  }
+
   /** Whether a peer has refused a connection with this node because one of the two versions is too old. */
   isTooOld(id: number): boolean {
     const port = this.#ports.get(id);

@@ -172,6 +172,16 @@ export class SimNode {
     this.core = null;
   }
 
+  /** Puts back an earlier copy of the current data directory. Unlike an old disk, it has the current directory id. */
+  rollBackDisk(copy: MemoryDisk): void {
+    this.kill();
+    this.#world.trace(() => `${this.id}: its disk is rolled back`);
+    if (this.core !== null) this.#checks.durability.rolledBack(this.core);
+    this.#checks.rolledBackNode = this.id;
+    this.disk.exchange(copy);
+    this.core = null;
+  }
+
   /** Replaces the data directory with one from a different cluster, until the node is wiped. */
   mountForeign(foreign: MemoryDisk): void {
     this.#terminate('gets a data directory from another cluster', false);

@@ -124,6 +124,8 @@ export interface Plan {
   readonly sustainedFault: SustainedFaultKind | null;
   /** The scenario to run at the end, once the cluster is healthy. */
   readonly scenario: ScenarioKind | null;
+  /** Whether the run ends with the rollback of a follower's disk (disk-rollback.ts), instead of a scenario. */
+  readonly rollsBackDisk: boolean;
   readonly clients: number;
   /** The number of additional clients that use the client library. */
   readonly libraryClients: number;
@@ -179,6 +181,7 @@ const MISCONFIGURATION_SHARE = 0.1;
 const RECORDED_SEED_MAX = 1300;
 const LOGINS_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
+const DISK_ROLLBACK_SHARE = 0.3;
 const REQUESTS_PER_BURST = 2.3;
 
 /** The conditions without which a scenario can rarely or never complete. */
@@ -304,6 +307,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       sustainedFault === null ? misconfigurationOf(new Random(seed, 5), nodeIds, electionTimeoutMs) : null,
     sustainedFault,
     scenario,
+    rollsBackDisk: scenario === null && nodes > 1 && new Random(seed, 19).chance(DISK_ROLLBACK_SHARE),
     clients,
     libraryClients: new Random(seed, 14).pick([0, 1, 1, 3]),
     transactionClients: new Random(seed, 16).pick([0, 0, 1, 3, 5]),

@@ -3,6 +3,7 @@ import { newer, older } from './binaries.ts';
 import { ClusterChecks } from './checks.ts';
 import { Client } from './clients.ts';
 import { holdLevelBack } from './delayed-level.ts';
+import { rollBackFollowerDisk } from './disk-rollback.ts';
 import { checkDiskUsage } from './disk-usage.ts';
 import { FaultCounts } from './fault-counts.ts';
 import { Faults } from './faults.ts';
@@ -19,7 +20,7 @@ import { type Plan, planOf } from './plan.ts';
 import { Probe } from './probe.ts';
 import { rollBackDuringRaise } from './rollback.ts';
 import type { RunResult } from './run-result.ts';
-import { runScenario } from './scenarios.ts';
+import { endScenario, runScenario } from './scenarios.ts';
 import { SessionClient } from './session-client.ts';
 import { SubscriberClient } from './subscriber-client.ts';
 import { grow, sustainFault } from './sustained-fault.ts';
@@ -144,6 +145,14 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   if (plan.scenario !== null && world.violation === null) {
     const onInjected = faultCounts.plan(`scenario: ${plan.scenario}`);
     if (runScenario(plan.scenario, contextOf(7))) onInjected();
+    waitForService(world, plan, 'write', nodes, history, checks);
+    waitForHealth(world, plan, nodes, checks);
+  }
+  if (plan.rollsBackDisk && world.violation === null) {
+    const context = contextOf(20);
+    const onInjected = faultCounts.plan('rollBackDisk');
+    if (rollBackFollowerDisk(context)) onInjected();
+    endScenario(context);
     waitForService(world, plan, 'write', nodes, history, checks);
     waitForHealth(world, plan, nodes, checks);
   }

@@ -48,6 +48,13 @@ export function runScenario(kind: ScenarioKind, context: ScenarioContext): boole
   world.trace(() => `scenario: ${kind}`);
   const isCompleted = SCENARIOS[kind](context);
   world.trace(() => (isCompleted ? 'scenario completed' : 'scenario abandoned: a precondition was not met'));
+  endScenario(context);
+  return isCompleted;
+}
+
+/** Reverts the faults that a scenario has left, and lets all nodes catch up. */
+export function endScenario(context: ScenarioContext): void {
+  const { world } = context;
   context.network.healAll();
   for (const node of context.nodes) {
     node.disk.releaseHungOperations();
@@ -56,7 +63,6 @@ export function runScenario(kind: ScenarioKind, context: ScenarioContext): boole
   // Nodes that were down may have a lot to write, which is slow on disks that preallocate in small steps.
   const catchUpMs = FILLER_WRITES_MAX * DISK_OPERATIONS_PER_WRITE * context.plan.disk.latencyMs.max;
   world.run(world.nowMs + catchUpMs, () => haveConverged(context));
-  return isCompleted;
 }
 
 function haveConverged({ nodes }: ScenarioContext): boolean {
@@ -64,7 +70,7 @@ function haveConverged({ nodes }: ScenarioContext): boolean {
   return ends.every((end) => end !== undefined && end === ends[0]);
 }
 
-function takesSnapshots({ plan }: ScenarioContext): boolean {
+export function takesSnapshots({ plan }: ScenarioContext): boolean {
   return plan.limits.snapshotLogBytes <= SNAPSHOT_LOG_BYTES_MAX;
 }
 

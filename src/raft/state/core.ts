@@ -150,6 +150,7 @@ export function emptyEffects(): Effects {
     wantSnapshot: null,
     install: null,
     difference: null,
+    lostEntries: null,
     transferStarted: null,
     recovered: false,
   };

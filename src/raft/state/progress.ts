@@ -15,8 +15,13 @@ import { CatchUpTracker } from './catch-up.ts';
  * Only the methods of this class change the state.
  */
 export class Progress {
-  /** The paper's matchIndex: the highest index known to be persisted on the follower. Never decreases in a term. */
+  /**
+   * The paper's matchIndex: the highest index known to be persisted on the follower. It never decreases while a
+   * connection lasts, but starts at 0 on each new one (see `recordConnect`).
+   */
   matchIndex = 0;
+  /** The highest `matchIndex` of earlier connections. It shows where to probe, but proves nothing. */
+  earlierMatchIndex = 0;
   /** The paper's nextIndex: the index of the next entry to send. Invariant: `matchIndex < nextIndex`. */
   nextIndex: number;
   state: 'probe' | 'replicate' | 'snapshot' = 'probe';
@@ -146,19 +151,29 @@ export class Progress {
     this.#probeSent = true;
   }
 
-  /** Records a new connection. Earlier messages may have been lost, so the follower is probed again. */
+  /**
+   * Records a new connection. Earlier messages may have been lost, so the follower is probed again.
+   *
+   * The follower must also acknowledge its log again. The paper assumes that a disk never forgets, but node 3 may have
+   * acknowledged entry 9 and then restarted from an old copy of its disk that ends at 5. With a `matchIndex` of 9, the
+   * leader would discard node 3's rejections as stale, and never resend 6 to 9. Committed entries stay committed,
+   * because the commit index never decreases.
+   */
   recordConnect(logStart: number): void {
     this.isConnected = true;
+    this.earlierMatchIndex = Math.max(this.earlierMatchIndex, this.matchIndex);
+    this.matchIndex = 0;
     this.probeAgain(logStart);
   }
 
   /**
-   * Restarts probing from `matchIndex`, or from the start of the log if that is later. A follower that has acknowledged
-   * little to this leader may still have most of the log, so it is probed before being offered a snapshot.
+   * Restarts probing from the last acknowledged entry, or from the start of the log if that is later. A follower that
+   * has acknowledged little to this leader may still have most of the log, so it is probed before being offered a
+   * snapshot.
    */
   probeAgain(logStart: number): void {
     this.#catchUp.reset();
-    this.#probeFrom(Math.max(this.matchIndex, logStart) + 1);
+    this.#probeFrom(Math.max(this.matchIndex, this.earlierMatchIndex, logStart) + 1);
   }
 
   /** Measures whether the follower keeps up with a log that ends at `lastIndex`. Call on each periodic heartbeat. */

@@ -407,6 +407,8 @@ export interface Effects {
   install: SnapshotToInstall | null;
   /** Set if this step found that the local log has diverged from the leader's. */
   difference: LogDivergence | null;
+  /** Set if this step found that a follower has lost entries that it had acknowledged. */
+  lostEntries: LostEntries | null;
   /** The leadership transfer that this step has started. */
   transferStarted: StartedTransfer | null;
   /**
@@ -423,6 +425,12 @@ export interface LogDivergence {
   readonly term: number;
   /** The logs differ somewhere before this index. */
   readonly index: number;
+}
+
+/** A follower whose log no longer reaches `acknowledgedIndex`, which means that its disk was rolled back. */
+export interface LostEntries {
+  readonly peer: NodeId;
+  readonly acknowledgedIndex: number;
 }
 
 /** The index and term of the last entry that a snapshot covers. */

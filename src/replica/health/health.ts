@@ -4,7 +4,13 @@
 import { nodesText } from '../../base/format.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
-import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
+import {
+  type Configuration,
+  type LostEntries,
+  NO_NODE,
+  type NodeAddress,
+  type NodeId,
+} from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { InitialCluster, ReplicaContext } from '../context.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
@@ -26,6 +32,11 @@ const LOG_MISMATCH_REMEDY =
   'right one. If the error persists, check its memory and disk, move its data directory away, for analysis, and start it: ' +
   'it will resync from the other nodes. If the others do not serve, keep this data directory: it may be right. See ' +
   'docs/guides/troubleshooting.md, "Replicas have diverged".';
+
+const LOST_ENTRIES_REMEDY =
+  'Find out whether its data directory was replaced by an older copy, as in the rollback of a virtual machine, or ' +
+  'whether its disk ignores syncs. Either can lose acknowledged writes if the leader fails before the repair. To ' +
+  'reset a node safely, start it with an empty data directory.';
 
 /**
  * How long to remember a node from a different cluster. A running node reconnects every second, so after this much
@@ -108,6 +119,13 @@ export class HealthReporter extends Component {
       if (isGone) this.#foreignPeers.delete(peer);
     }
     this.logNewProblems();
+  }
+
+  logLostEntries({ peer, acknowledgedIndex }: LostEntries): void {
+    this.context.logger.warn(
+      { peer, acknowledgedIndex, remedy: LOST_ENTRIES_REMEDY },
+      `node ${peer} has lost log entries that it had acknowledged, so its disk was probably rolled back; resending them`,
+    );
   }
 
   /** Logs any problems that have not been logged yet. */
