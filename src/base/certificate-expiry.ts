@@ -1,9 +1,8 @@
 import { X509Certificate } from 'node:crypto';
 import type { TlsIdentity } from './tls.ts';
+import { certificatesInPem, hasSigned } from './trust-anchors.ts';
 
 /** Finds the day when TLS stops working with an identity, whichever certificate of its chain ends first. */
-
-const CERTIFICATE_PATTERN = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
 
 /** Every status and scrape asks, and verifying signatures takes milliseconds. */
 const known = new WeakMap<TlsIdentity, number>();
@@ -12,13 +11,14 @@ const known = new WeakMap<TlsIdentity, number>();
 export function certificateExpiryMs(identity: TlsIdentity, nowMs: number): number {
   const expiryMs =
     known.get(identity) ??
-    chainExpiryMs(new X509Certificate(identity.cert), parse(identity.ca), parse(identity.cert), nowMs);
+    chainExpiryMs(
+      new X509Certificate(identity.cert),
+      certificatesInPem(identity.ca),
+      certificatesInPem(identity.cert),
+      nowMs,
+    );
   known.set(identity, expiryMs);
   return expiryMs;
-}
-
-function parse(pem: Buffer): X509Certificate[] {
-  return [...pem.toString('latin1').matchAll(CERTIFICATE_PATTERN)].map(([block]) => new X509Certificate(block));
 }
 
 /**
@@ -32,16 +32,19 @@ function chainExpiryMs(
   fromMs: number,
 ): number {
   const ownMs = Date.parse(signed.validTo);
-  const isIssuer = (each: X509Certificate) => signed.checkIssued(each) && signed.verify(each.publicKey);
-  const issuers = isIssuer(signed) ? [] : (trusted.some(isIssuer) ? trusted : sent).filter(isIssuer);
+  const isIssuer = (each: X509Certificate) => hasSigned(each, signed);
+  const hasTrustedIssuer = trusted.some(isIssuer);
+  const issuers = isIssuer(signed) ? [] : (hasTrustedIssuer ? trusted : sent).filter(isIssuer);
   if (issuers.length === 0) return ownMs;
   // CAs may have signed each other, so no certificate is visited twice.
   const unvisited = (all: X509Certificate[]) => all.filter((each) => !issuers.includes(each));
+  // Above a trusted CA, only trusted ones count: a root that is sent along does not limit an intermediate anchor.
+  const sentAbove = hasTrustedIssuer ? [] : unvisited(sent);
   let worksUntilMs = 0;
   for (const issuer of issuers) {
     const issuerMs = Date.parse(issuer.validTo);
     const startMs = Math.max(fromMs, worksUntilMs);
-    worksUntilMs = Math.max(worksUntilMs, chainExpiryMs(issuer, unvisited(trusted), unvisited(sent), startMs));
+    worksUntilMs = Math.max(worksUntilMs, chainExpiryMs(issuer, unvisited(trusted), sentAbove, startMs));
     if (startMs < issuerMs && worksUntilMs < issuerMs) break;
   }
   return Math.min(ownMs, worksUntilMs);

@@ -4,6 +4,7 @@ import type { SecureContextOptions, SecureVersion, Server, TLSSocket, TlsOptions
 import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 import type { RateLimitedLog } from './logger.ts';
+import { withTrustAnchors } from './trust-anchors.ts';
 
 /**
  * TLS options and handshake limits shared by all encrypted ports. Only types are imported from `node:tls`, so that a
@@ -37,7 +38,7 @@ export const PENDING_HANDSHAKES_MAX = 256;
 
 export function contextOptions({ ca, cert, key }: TlsIdentity, minVersion: SecureVersion): SecureContextOptions {
   return {
-    ca,
+    ...withTrustAnchors({ ca }),
     cert,
     key,
     minVersion,

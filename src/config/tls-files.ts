@@ -5,6 +5,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
 import type { TlsIdentity } from '../base/tls.ts';
+import { hasSigned, isIntermediateAnchor } from '../base/trust-anchors.ts';
 import { parseCertificates, readPem } from './pem.ts';
 import { filePermissionWarnings } from './problems.ts';
 import type { Config, TlsConfig } from './schema.ts';
@@ -171,8 +172,8 @@ function findChainProblem(chain: readonly X509Certificate[], caCertificates: rea
     if (Date.parse(validTo) < Date.now()) return `${name} expired on ${validTo}`;
     if (Date.parse(validFrom) > Date.now()) return `${name} is not valid before ${validFrom}`;
     const signed: X509Certificate = current;
-    if (caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw)) && signed.checkIssued(signed))
-      return '';
+    const isTrusted = caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw));
+    if (isTrusted && (signed.checkIssued(signed) || isIntermediateAnchor(signed, caCertificates))) return '';
     current = findIssuer(signed, caCertificates) ?? findIssuer(signed, chain.slice(1));
     if (isIssuerShadowed(signed, caCertificates))
       return `ca has several CA certificates named ${subjectOnOneLine(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
@@ -196,9 +197,7 @@ function findIssuer(signed: X509Certificate, candidates: readonly X509Certificat
 function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509Certificate[]): boolean {
   const issuer = findIssuer(signed, caCertificates);
   if (issuer === undefined || signed.verify(issuer.publicKey)) return false;
-  return caCertificates.some(
-    (caCertificate) => signed.checkIssued(caCertificate) && signed.verify(caCertificate.publicKey),
-  );
+  return caCertificates.some((caCertificate) => hasSigned(caCertificate, signed));
 }
 
 /**

@@ -65,6 +65,15 @@ describe.runIf(hasOpenssl)('the expiry of an identity', () => {
     expect(verifyAt(expiryMs + 1000)).toThrow(/expired/);
   });
 
+  it('ignores a root that is only sent along with a trusted intermediate', () => {
+    const identity = {
+      cert: read(['indirect-node', 'intermediate', 'ending-root']),
+      ca: read(['intermediate']),
+      key: Buffer.alloc(0),
+    };
+    expect(certificateExpiryMs(identity, Date.now())).toBe(Date.parse(new X509Certificate(identity.ca).validTo));
+  });
+
   it('ignores an intermediate that has already expired, although its root ended before it', () => {
     const cert = read(['indirect-node', 'outdated', 'intermediate']);
     const identity = { cert, ca: read(['retired', 'root']), key: Buffer.alloc(0) };

@@ -2,6 +2,7 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
+import { withTrustAnchors } from '../../base/trust-anchors.ts';
 import { findTlsMistake } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
@@ -179,7 +180,11 @@ async function requestHttp(
   if (tls === null) return sendRequest(process.getBuiltinModule('node:http').request(options), post);
   const https = await import('node:https');
   return sendRequest(
-    https.request({ ...options, ...currentOf(tls), checkServerIdentity: identityCheck(cluster, [node]) }),
+    https.request({
+      ...options,
+      ...withTrustAnchors({ ...currentOf(tls) }),
+      checkServerIdentity: identityCheck(cluster, [node]),
+    }),
     post,
   );
 }

@@ -11,6 +11,7 @@ import {
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
 import { HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
+import { withTrustAnchors } from '../../base/trust-anchors.ts';
 import type { NodeAddress } from './greeting.ts';
 
 export function openSocket(
@@ -42,7 +43,8 @@ let latest: { readonly content: unknown[]; readonly context: SecureContext } | u
  */
 function secureContextOf(tls: ConnectionOptions): SecureContext {
   const content = Object.entries(tls).flat(2);
-  if (!latest || !isDeepStrictEqual(content, latest.content)) latest = { content, context: createSecureContext(tls) };
+  if (!latest || !isDeepStrictEqual(content, latest.content))
+    latest = { content, context: createSecureContext(withTrustAnchors(tls)) };
   return latest.context;
 }
 

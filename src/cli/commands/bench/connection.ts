@@ -1,6 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { reasonOf } from '../../../base/errors.ts';
+import { withTrustAnchors } from '../../../base/trust-anchors.ts';
 import { type Failure, reasonOfReply } from '../../../client/nodes/outcomes.ts';
 import { serverNameOf } from '../../../client/nodes/socket.ts';
 import { holdUntilVerified } from '../../admin/cluster-check.ts';
@@ -84,7 +85,9 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
   };
   const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: readBuffer, callback: read } };
   const socket: Socket =
-    tls === null ? connectTcp(options) : connectTls({ ...tls, ...serverNameOf(address, tls), ...options });
+    tls === null
+      ? connectTcp(options)
+      : connectTls({ ...withTrustAnchors(tls), ...serverNameOf(address, tls), ...options });
   holdUntilVerified(socket, access);
   socket.on('error', (error) => {
     const isOutOfFiles = 'code' in error && error.code === 'EMFILE';
