@@ -7,14 +7,30 @@ import { readTextFile } from './text-files.ts';
 
 /**
  * Parses the credentials file, which has `user:password` lines like memcached's -Y. Everything after the first colon is
- * the password. Error messages never quote the file's content.
+ * the password, so a comment needs a line of its own. Error messages never quote the file's content.
  */
 
 /** A file with more entries is probably the wrong one. */
 const ENTRIES_MAX = 256;
 const LINE_END = /\r\n|\n|\r/;
-/** Such a line is a valid login, as in memcached, although its author probably meant to disable it. */
+/** Whichever of the usual markers an operator disables a login with, the line must not remain a login. */
 const COMMENT_MARKER = /^\s*(?:#|;|\/\/)/;
+/**
+ * What other password files have in place of the password. Taken literally, the hash would log in and the password would
+ * not. Each pattern needs more than a prefix, because `$1$money` is a possible password.
+ */
+const HASH_PATTERNS = [
+  // The crypt formats of htpasswd, /etc/shadow and Mosquitto, and PHC strings.
+  /^\$(?:apr1|2[abxy]?\$\d\d|argon2(?:id|i|d)|scrypt|pbkdf2[\w-]*)\$[^\s$]+/,
+  /^!?\$(?:[1567]|g?y|sha1)\$\S*\$[\w./+]{22,}={0,2}(?::|$)/,
+  // htpasswd -s, LDAP and Dovecot.
+  /^\{(?:S?SHA\d*|S?MD5|(?:\w+-)?CRYPT|ARGON2\w*|PBKDF2\w*)\}\S{13,}/i,
+  // PostgreSQL and Django.
+  /^(?:SCRAM-SHA-\d+|pbkdf2_sha\d+)\$\d+[:$]\S{22,}/,
+];
+/** The rest of a line of /etc/passwd, all of which is public. */
+const PASSWD_FIELDS = /^[x*]:\d+:\d+:[^:]*:\/[^:]*:[^:]*$/;
+const PLAIN_PASSWORDS_ONLY = 'but this file takes plain passwords';
 
 interface Credential {
   readonly user: string;
@@ -29,10 +45,11 @@ interface AuthFile {
 
 /** @param text validated in place of the file's content @throws RaftkvError AUTH_FILE_INVALID */
 export function readAuthFile(path: string, text: string = readText(path)): AuthFile {
+  if (isJsonCollection(text)) throw authFileError(path, `is JSON, ${PLAIN_PASSWORDS_ONLY}, one user:password per line`);
   const credentials: Credential[] = [];
   const warnings: string[] = [];
   for (const [i, line] of text.split(LINE_END).entries()) {
-    if (line.trim() === '') continue;
+    if (line.trim() === '' || isComment(line)) continue;
     const colon = line.indexOf(':');
     const [user, password] = [line.slice(0, colon), line.slice(colon + 1)];
     const problem = colon === -1 ? 'has no colon' : findCredentialProblem(user, password);
@@ -43,16 +60,31 @@ export function readAuthFile(path: string, text: string = readText(path)): AuthF
       );
     else if ([user, password, line].some((text) => unquote(text) !== text))
       warnings.push(`authFile: line ${i + 1} of ${path} has quotes or padding, which count as part of the login`);
-    if (COMMENT_MARKER.test(user))
-      warnings.push(
-        `authFile: line ${i + 1} of ${path} looks like a comment, but is a working login; to disable a user, delete the line`,
-      );
     credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
-  if (credentials.length === 0) throw authFileError(path, 'is empty: no client could log in');
+  if (credentials.length === 0) throw authFileError(path, 'has no logins: no client could log in');
   if (credentials.length > ENTRIES_MAX)
     throw authFileError(path, `has ${credentials.length} entries; at most ${ENTRIES_MAX} are allowed`);
   return { credentials, warnings: [...warnings, ...filePermissionWarnings('authFile', path)] };
+}
+
+export function isComment(line: string): boolean {
+  return COMMENT_MARKER.test(line);
+}
+
+/** Returns the lines of the file, for a command that changes some and keeps the comments. */
+export function readAuthFileLines(path: string): string[] {
+  const lines = readText(path).split(LINE_END);
+  return lines.at(-1) === '' ? lines.slice(0, -1) : lines;
+}
+
+/** On a single line, it would pass for a login. */
+function isJsonCollection(text: string): boolean {
+  try {
+    return JSON.parse(text) instanceof Object;
+  } catch {
+    return false;
+  }
 }
 
 function readText(path: string): string {
@@ -67,6 +99,9 @@ function readText(path: string): string {
 function findCredentialProblem(user: string, password: string): string {
   if (user === '') return 'has no user before the colon';
   if (password === '') return 'has no password after the colon';
+  if (HASH_PATTERNS.some((pattern) => pattern.test(password.trim())))
+    return `has a password hash, as from htpasswd, ${PLAIN_PASSWORDS_ONLY}`;
+  if (PASSWD_FIELDS.test(password)) return `has the format of /etc/passwd, ${PLAIN_PASSWORDS_ONLY}`;
   if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user name';
   if (Buffer.byteLength(user) > USER_BYTES_MAX) return `has a user name of more than ${USER_BYTES_MAX} bytes`;
   if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX)
@@ -82,7 +117,8 @@ function authFileError(path: string, problem: string, cause?: unknown): RaftkvEr
   return new RaftkvError(
     'AUTH_FILE_INVALID',
     `the authFile ${path} ${problem}`,
-    unreadableFileRemedy(cause, path) ?? 'Write one user:password per line, without comments.',
+    unreadableFileRemedy(cause, path) ??
+      'Write one user:password per line, with the password in plain text. Start a comment line with #.',
     cause,
   );
 }

@@ -14,6 +14,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 function write(content: string | Buffer): string {
   const file = join(folder, 'passwords');
+  rmSync(file, { force: true });
   writeFileSync(file, content, { mode: 0o600 });
   return file;
 }
@@ -74,9 +75,10 @@ describe('the auth file', () => {
   });
 
   it.each([
-    ['', /is empty: no client could log in/],
-    ['\n \n', /is empty: no client could log in/],
-    ['# topsecret\nada:topsecret\n', /line 1 has no colon/],
+    ['', /has no logins: no client could log in/],
+    ['\n \n', /has no logins: no client could log in/],
+    ['#ada:topsecret\n', /has no logins/],
+    ['# users\ntopsecret\nada:topsecret\n', /line 2 has no colon/],
     ['ada:topsecret\n:topsecret\n', /line 2 has no user/],
     ['topsecret:\n', /line 1 has no password/],
     ['ada lovelace:topsecret\n', /line 1 has a space before the colon/],
@@ -99,11 +101,43 @@ describe('the auth file', () => {
   });
 });
 
-describe('a line that looks like a comment', () => {
-  it.each(['#', ';', '//'])('remains a login, with a warning that does not quote it: %s', (marker) => {
-    const { credentials, warnings } = readAuthFile(write(`ada:#secret\n${marker}leaver:pw\n`));
-    expect(credentials[1]?.user).toBe(`${marker}leaver`);
-    expect(warnings.filter((text) => text.includes('working login'))).toEqual([expect.stringContaining('line 2')]);
-    expect(warnings.join()).not.toContain('leaver');
+describe('a comment in the auth file', () => {
+  it.each(['#user:password', '# bob:secret', '\t# users', '#', ';bob:secret', '//bob:secret'])(
+    'is ignored: %j',
+    (line) => {
+      expect(readAuthFile(write(`${line}\nada:secret\n`))).toEqual({
+        credentials: [{ user: 'ada', password: 'secret' }],
+        warnings: [],
+      });
+    },
+  );
+});
+
+describe('an auth file in another format', () => {
+  const digest = 'secretJ3k1xQ0pLm9vB7dE';
+  it.each([
+    `app:$apr1$r31sAlt.$${digest}`,
+    `app:$2y$05$${digest}${digest}123456789`,
+    `app:{SHA}${digest}abcde=`,
+    `app:{SSHA}${digest}abcde=`,
+    `app:$1$salt$${digest}`,
+    `app:$6$rounds=5000$salt$${digest}${digest}:19000:0:99999:7:::`,
+    `app:$y$j9T$salt$${digest}`,
+    `app:$7$101$c2FsdA==$${digest}==`,
+    `app:$argon2id$v=19$m=65536,t=3,p=4$c2FsdA$${digest}`,
+    `app:SCRAM-SHA-256$4096:c2FsdA==$${digest}`,
+    'app:x:1000:1000:secret:/home/app:/bin/sh',
+    '{"app":"secret"}',
+    '{\n  "app": "secret"\n}',
+  ])('is refused without being quoted: %j', (content) => {
+    expect(rejectionMessage(content)).toMatch(/takes plain passwords/);
+    expect(rejectionMessage(content)).not.toMatch(/secret|app/);
+  });
+
+  it.each([
+    ...['#secret', 'se#cret', 'secret # note', '//secret', '$ecret', '$1$money$', '$2y$ecret', '$6$a$b', '{SHA}rk'],
+    ...['{"a":1}', 'x:1:2', `v2:${'0f'.repeat(16)}`, '0f'.repeat(32), `${digest}abcde=`, 'abJnggxhB/yWI'],
+  ])('is not suspected because of the password %j', (password) => {
+    expect(readAuthFile(write(`ada:${password}`)).credentials).toEqual([{ user: 'ada', password }]);
   });
 });

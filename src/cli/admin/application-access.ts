@@ -48,7 +48,7 @@ export async function loadApplicationAccess({ url, credentials }: ApplicationSou
   const pem = join(credentials, 'client.pem');
   return {
     nodes: fromUrl?.nodes ?? nodes,
-    login: new LoginSource(rereading([join(credentials, 'password')], readLogin)),
+    login: new LoginSource(rereading([join(credentials, 'password')], () => [readLogin()])),
     tls: loadTls({ ca: join(credentials, 'ca.crt'), cert: pem, key: pem }),
   };
 }

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { RaftkvError } from '../../base/errors.ts';
 import { fileVersion, statIfPossible } from '../../config/text-files.ts';
 import { printError } from '../terminal/output.ts';
@@ -53,20 +54,24 @@ function versionOf(files: readonly (string | undefined)[]): string | null {
   return stats.some((each) => each?.isFIFO()) ? null : stats.map(fileVersion).join();
 }
 
+/** One user's logins, as `user password`, in the order in which to try them. */
+type Logins = readonly [string, ...string[]];
+
 /**
- * The login, as `user password`, for the next connection. A truncated password looks like a new one, and a new one may
- * not have reached the nodes yet. So if a node refuses the file's new login, the previous one gets another turn.
+ * The login for the next connection. During a rotation, a file lists two passwords, of which a node may already have
+ * dropped the first. A truncated password looks like a new one, and a new one may not have reached the nodes yet. So if
+ * a node refuses a login, the file's other ones get a turn, and then the one that was in use before the file changed.
  */
 export class LoginSource {
-  readonly #read: () => string;
-  #inFile: string;
+  readonly #read: () => Logins;
+  #inFile: Logins;
   #preferred: string;
-  #previous: string | null = null;
+  #fallbacks: string[];
 
-  constructor(read: () => string) {
+  constructor(read: () => Logins) {
     this.#read = read;
     this.#inFile = read();
-    this.#preferred = this.#inFile;
+    [this.#preferred, ...this.#fallbacks] = this.#inFile;
   }
 
   /** A user name has no space. */
@@ -76,15 +81,19 @@ export class LoginSource {
 
   current(): string {
     const inFile = this.#read();
-    if (inFile !== this.#inFile) [this.#inFile, this.#previous, this.#preferred] = [inFile, this.#preferred, inFile];
+    if (!isDeepStrictEqual(inFile, this.#inFile)) {
+      const [first, ...others] = inFile;
+      this.#fallbacks = [...new Set([...others, this.#preferred])].filter((login) => login !== first);
+      this.#preferred = first;
+      this.#inFile = inFile;
+    }
     return this.#preferred;
   }
 
   /** Returns whether `current` now has another login to try. */
   switchFrom(refused: string): boolean {
     if (this.current() !== refused) return true;
-    this.#preferred = this.#previous ?? this.#inFile;
-    this.#previous = null;
+    this.#preferred = this.#fallbacks.shift() ?? this.#inFile[0];
     return this.#preferred !== refused;
   }
 }
@@ -98,16 +107,22 @@ export interface LoginOptions {
   readonly onFailure?: OnRereadFailure | undefined;
 }
 
-/** Uses the first login of an auth file. @throws RaftkvError AUTH_FILE_INVALID */
+/** Uses the passwords of an auth file's first user. @throws RaftkvError AUTH_FILE_INVALID */
 export async function loadLogin(authFile: string, { keepsUser, onFailure }: LoginOptions): Promise<LoginSource> {
   const { readAuthFile } = await import('../../config/auth-file.ts');
   let keptUser: string | undefined;
-  const read = () => {
-    const login = readAuthFile(authFile).credentials.find(({ user }) => user === (keptUser ?? user));
-    if (login === undefined)
+  const read = (): Logins => {
+    const { credentials } = readAuthFile(authFile);
+    const name = keptUser ?? credentials[0]?.user;
+    const [first, ...others] = new Set(
+      credentials
+        .filter(({ user }) => user === name)
+        .map(({ user, password }) => Buffer.from(`${user} ${password}`, 'latin1').toString()),
+    );
+    if (first === undefined)
       throw new RaftkvError('AUTH_FILE_INVALID', `the authFile ${authFile} no longer has this command's user`);
-    if (keepsUser) keptUser = login.user;
-    return Buffer.from(`${login.user} ${login.password}`, 'latin1').toString();
+    if (keepsUser) keptUser = name;
+    return [first, ...others];
   };
   return new LoginSource(rereading([authFile], read, onFailure));
 }

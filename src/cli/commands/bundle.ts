@@ -2,11 +2,10 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isSameHost, mayBeSameHost } from '../../base/addresses.ts';
-import { readAuthFile } from '../../config/auth-file.ts';
+import { isComment, readAuthFile, readAuthFileLines } from '../../config/auth-file.ts';
 import { validateConfigObject } from '../../config/load.ts';
 import { readPermissionsFile } from '../../config/permissions-file.ts';
 import type { NodeConfig } from '../../config/schema.ts';
-import type { Login } from '../admin/admin-client.ts';
 import { issueMissing } from '../certificates/certificate-files.ts';
 import { replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
 import { FIRST_PORTS, formatConfig, PORT_KINDS, type Ports } from '../files/new-config.ts';
@@ -24,7 +23,7 @@ import {
   UNIT_ARCHIVE,
   USERS_FILE,
 } from '../production/operator-directory.ts';
-import { formatLogins, generateLogin, newestLogins } from '../production/passwords.ts';
+import { formatLogin, generateLogin, newestLogins } from '../production/passwords.ts';
 import { listBundlePaths, writeBundles } from '../production/write.ts';
 import { CERTIFICATE_DAYS_DEFAULT } from '../terminal/options.ts';
 import { jsonText, print, UsageError } from '../terminal/output.ts';
@@ -150,25 +149,31 @@ function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly 
 const save = (path: string, content: string) => replaceFiles([{ path, content, mode: PRIVATE_FILE_MODE }]);
 
 async function addPassword(operator: OperatorDirectory, user: string): Promise<string> {
+  if (isComment(user))
+    throw new UsageError(`--new-password: ${user} would start a comment in ${USERS_FILE}; choose another name`);
   const isNew = !operator.logins.some((login) => login.user === user);
-  await saveLogins(operator, [...operator.logins, generateLogin(user)]);
+  await editUsersFile(operator, (lines) => [...lines, formatLogin(generateLogin(user))]);
   return isNew
     ? `${user} is a new user. Grant it access in ${PERMISSIONS_FILE}, and run ./push.sh.\n`
     : `Run ./push.sh, give the user's clients their new directory, and then use --drop-old-passwords.\n`;
 }
 
 async function dropOldPasswords(operator: OperatorDirectory, user: string): Promise<string> {
-  const { logins } = operator;
-  const newest = newestLogins(logins).find((login) => login.user === user);
+  const newest = newestLogins(operator.logins).find((login) => login.user === user);
   if (newest === undefined) throw new UsageError(`${USERS_FILE} has no user ${user}`);
   // The newest password takes the place of the oldest, so that the operator remains the first user.
-  await saveLogins(operator, [...new Set(logins.map((login) => (login.user === user ? newest : login)))]);
+  await editUsersFile(operator, (lines) => {
+    const isOfUser = (line: string) => line.startsWith(`${user}:`);
+    const oldest = lines.findIndex(isOfUser);
+    return lines.with(oldest, formatLogin(newest)).filter((line, i) => i === oldest || !isOfUser(line));
+  });
   return 'Run ./push.sh to revoke the old passwords.\n';
 }
 
 /** Writes nothing if the logins are invalid, as with a reserved name or too many users. */
-function saveLogins({ path, config }: OperatorDirectory, logins: readonly Login[]): Promise<void> {
-  const [file, text] = [join(path, USERS_FILE), formatLogins(logins)];
+function editUsersFile({ path, config }: OperatorDirectory, edit: (lines: string[]) => string[]): Promise<void> {
+  const file = join(path, USERS_FILE);
+  const text = `${edit(readAuthFileLines(file)).join('\n')}\n`;
   readPermissionsFile(join(path, PERMISSIONS_FILE), readAuthFile(file, text).credentials, config);
   return save(file, text);
 }

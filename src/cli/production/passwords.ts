@@ -13,6 +13,10 @@ export function newestLogins(logins: readonly Login[]): Login[] {
   return [...new Map(logins.map((login) => [login.user, login])).values()];
 }
 
+export function formatLogin({ user, password }: Login): string {
+  return `${user}:${password}`;
+}
+
 export function formatLogins(logins: readonly Login[]): string {
-  return logins.map(({ user, password }) => `${user}:${password}\n`).join('');
+  return logins.map((login) => `${formatLogin(login)}\n`).join('');
 }

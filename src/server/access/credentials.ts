@@ -18,7 +18,7 @@ export interface User {
   readonly name: string;
   /** Null without a permissions file: the user may do everything. */
   grants: Grants | null;
-  /** Whether the user or the password has been removed. Set only with a permissions file. */
+  /** Whether the user or the password has been removed. */
   isRevoked: boolean;
 }
 
@@ -48,7 +48,7 @@ export function createCredentials(
     authenticate: (user: string, password: string): User | null => byDigest.get(digestOf(user, password)) ?? null,
     /** @param user a latin1 string */
     hasUser: (user: string): boolean => names.has(user),
-    /** Replaces all users and grants. Without permissions, connections that are logged in stay logged in. */
+    /** Replaces all users and grants. A login that is no longer listed is revoked. */
     replace(entries: readonly Credential[], permissions: Permissions | null = null): void {
       const previous = [...byDigest.values(), credentials.anonymous];
       const update = (known: User | null | undefined, name: string): User => {
@@ -65,7 +65,6 @@ export function createCredentials(
       credentials.anonymous = permissions?.users.has(ANONYMOUS) ? update(credentials.anonymous, ANONYMOUS) : null;
       credentials.permissions = permissions;
       credentials.fingerprints = createFingerprints(entries, permissions);
-      if (permissions === null) return;
       const current = new Set([...byDigest.values(), credentials.anonymous]);
       for (const user of previous) if (user !== null && !current.has(user)) user.isRevoked = true;
       for (const listener of listeners) listener();

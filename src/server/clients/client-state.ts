@@ -152,9 +152,9 @@ export class ClientState implements Client {
    */
   reauthorize(): boolean {
     const { user } = this;
-    if (user === null || user.grants === null) return true;
+    if (user === null) return true;
     if (user.isRevoked) return false;
-    if (!user.grants.isEnforced) return true;
+    if (!user.grants?.isEnforced) return true;
     if (this.waitingAdd !== null) this.#connection.serveSoon();
     this.transaction.reauthorize(user, user.grants);
     return this.#stream?.reauthorize((selection) => this.denialOf(selection)) ?? true;

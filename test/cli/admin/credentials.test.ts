@@ -56,6 +56,18 @@ it('returns to the old password until the nodes have the new one', async () => {
   expect(attempts(login, 'ada second')).toEqual(['ada first', 'ada second']);
 });
 
+it("tries the user's other password when a node has dropped the first", async () => {
+  writeFileSync(file, 'ada:first\nbob:other\nada:second\n');
+  const login = await loadLogin(file, { keepsUser: true });
+  expect(attempts(login, 'ada second')).toEqual(['ada first', 'ada second']);
+  expect(attempts(login, 'ada second')).toEqual(['ada second']);
+});
+
+it('skips a comment before the first login', async () => {
+  writeFileSync(file, '#user:password\nada:first\n');
+  expect((await loadLogin(file, { keepsUser: true })).current()).toBe('ada first');
+});
+
 it('gives up if no password works', async () => {
   const login = await loadLogin(file, { keepsUser: true });
   expect(attempts(login, '')).toEqual(['ada first']);

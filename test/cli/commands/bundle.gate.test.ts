@@ -148,6 +148,13 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     expect(holdersOf(old)).toEqual([]);
   });
 
+  it('keeps the comments of the users file, and sends them to no machine', async () => {
+    writeFileSync(pathOf('users.txt'), `#user:password\n${read('users.txt')}# bob:retired`);
+    for (const option of ['--new-password', '--drop-old-passwords']) expect((await bundle(option, 'ops')).code).toBe(0);
+    expect(read('users.txt')).toMatch(/^#user:password\nops:\w+\napp:\w+\nprometheus:\w+\n# bob:retired\n$/);
+    expect(read('machines/a/etc/users.txt')).toMatch(/^ops:\w+\napp:\w+\nprometheus:\w+\n$/);
+  });
+
   it('keeps a user whose name is a path inside the clients directory', async () => {
     for (const user of ['..', 'a/b']) await bundle('--new-password', user);
     expect(readdirSync(pathOf('clients')).sort()).toEqual(['%2E.', 'a%2Fb', 'app', 'prometheus']);
@@ -157,7 +164,7 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     rmSync(pathOf('certs/ca.key'));
     const before = contents();
     const requests = ['--add a', '--add d', '--remove d', '--drop-old-passwords no', '--remove a --new-password app'];
-    for (const request of [...requests, '--new-password a:b', `--new-password ${'x'.repeat(300)}`])
+    for (const request of [...requests, '--new-password a:b', '--new-password #a', `--new-password ${'x'.repeat(300)}`])
       expect((await bundle(...request.split(' '))).code, request).not.toBe(0);
     expect((await bundle()).code).toBe(0);
     expect(contents()).toEqual(before);

@@ -125,6 +125,15 @@ describe('with permissions, the admin port', () => {
     credentials.replace(loginsOf(changed), permissionsOf(changed));
     expect(await client.rest()).toBe('');
   });
+
+  it('closes the event stream of a removed login without a permissions file', async () => {
+    const credentials = createCredentials(loginsOf(USERS));
+    const client = await newClient((await open(credentials)).port);
+    client.send(`GET /events HTTP/1.0\r\nauthorization: ${basicAuth('prometheus').authorization}\r\n\r\n`);
+    await client.reply('retry: 1000\n\n');
+    credentials.replace(loginsOf({ ops: {} }));
+    expect(await client.rest()).toBe('');
+  });
 });
 
 describe('the audit log', () => {

@@ -173,16 +173,19 @@ describe('a client port with passwords', () => {
     expect(await inside.reply('\r\n')).toBe(VERSION);
   });
 
-  it('uses replaced passwords at once, and keeps existing logins', async () => {
+  it('uses replaced passwords at once, and keeps a connection for as long as its password is listed', async () => {
     const { port, credentials } = await serveGuarded();
     const inside = await newClient(port);
     inside.send(LOGIN);
     await inside.reply('STORED\r\n');
-    credentials.replace([{ user: 'ada', password: 'better' }]);
-    expect(await converse(port, LOGIN)).toBe(FAILURE);
+    const better = { user: 'ada', password: 'better' };
+    credentials.replace([...CREDENTIALS, better]);
     expect(await converse(port, attempt('ada better'))).toBe('STORED\r\n');
     inside.send('version\r\n');
     expect(await inside.reply('\r\n')).toBe(VERSION);
+    credentials.replace([better]);
+    expect(await converse(port, LOGIN)).toBe(FAILURE);
+    expect(await inside.rest()).toBe('');
   });
 
   it('splits user and password at the first space', () => {
