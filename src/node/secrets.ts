@@ -53,8 +53,10 @@ export async function loadSecrets(config: Config, nodeId: number, options: Loade
       const refresh = async (isForced: boolean) => {
         await users?.refresh(isForced);
         const changed = await identity?.refresh(isForced);
+        // TLS checks the dates of an intermediate trust anchor only when it is loaded; see base/trust-anchors.ts.
+        const toLoad = identity?.takeIfExpired() ?? changed;
+        if (toLoad) replaceIdentity(toLoad);
         if (!changed) return;
-        replaceIdentity(changed);
         logger.info({ cert: tls?.cert }, 'reloaded certificate and authority; new connections use them');
       };
       const stopPolling = repeat(clock, POLL_INTERVAL_MS, () => refresh(false));
@@ -114,26 +116,40 @@ async function loadUsers(authFile: string, config: Config, options: LoaderOption
   };
 }
 
+interface IdentityLoader extends FileLoader<TlsIdentity> {
+  warnOfExpiry(): void;
+  /** Returns the current identity if one of its certificates has expired since the previous call. */
+  takeIfExpired(): TlsIdentity | null;
+}
+
 async function loadIdentity(
   tls: TlsConfig,
   config: Config,
   nodeId: number,
   { logger, clock }: LoaderOptions,
-): Promise<FileLoader<TlsIdentity> & { warnOfExpiry(): void }> {
+): Promise<IdentityLoader> {
   // Imported on demand, because loading node:tls would delay the start of nodes that do not use it.
   const { expiryWarnings, nodeTlsPaths, readNodeTls } = await import('../config/tls-files.ts');
-  let certificates: TlsFiles['certificates'] = [];
+  let current: TlsFiles | undefined;
   const warnOfExpiry = () => {
-    for (const warning of expiryWarnings(certificates, clock.wallMs())) logger.warn({}, warning);
+    for (const warning of expiryWarnings(current?.certificates ?? [], clock.wallMs())) logger.warn({}, warning);
   };
   const loader = await loadFiles(nodeTlsPaths(tls, nodeId), { logger, clock }, () => {
     const files = readNodeTls(tls, config, nodeId);
-    certificates = files.certificates;
+    current = files;
     for (const warning of files.warnings) logger.warn({}, warning);
     warnOfExpiry();
     return files.identity;
   });
-  return { ...loader, warnOfExpiry };
+  let checkedMs = clock.wallMs();
+  const takeIfExpired = () => {
+    const sinceMs = checkedMs;
+    checkedMs = clock.wallMs();
+    const expiriesMs = current?.certificates.map(({ validTo }) => Date.parse(validTo)) ?? [];
+    const hasExpired = expiriesMs.some((expiryMs) => sinceMs <= expiryMs && expiryMs < checkedMs);
+    return hasExpired ? (current?.identity ?? null) : null;
+  };
+  return { ...loader, warnOfExpiry, takeIfExpired };
 }
 
 function tlsByPort(tls: TlsConfig | undefined, identity: TlsIdentity | null): Secrets['tls'] {
