@@ -14,7 +14,6 @@ export type ErrorCode =
   | 'DATA_DIR_LOST'
   | 'DATA_DIR_FOREIGN'
   | 'DATA_DIR_NOT_EMPTY'
-  | 'DATA_OVERLOOKED'
   | 'FORMAT_UNSUPPORTED'
   | 'META_DAMAGED'
   | 'WAL_DAMAGED'

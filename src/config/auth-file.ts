@@ -45,6 +45,13 @@ interface AuthFile {
 
 /** @param text validated in place of the file's content @throws RaftkvError AUTH_FILE_INVALID */
 export function readAuthFile(path: string, text: string = readText(path)): AuthFile {
+  const file = readLogins(path, text);
+  if (file.credentials.length === 0) throw authFileError(path, 'has no logins: no client could log in');
+  return file;
+}
+
+/** Like `readAuthFile`, but accepts a file without logins, so that a running node can revoke the last one. */
+export function readLogins(path: string, text: string = readText(path)): AuthFile {
   if (isJsonCollection(text)) throw authFileError(path, `is JSON, ${PLAIN_PASSWORDS_ONLY}, one user:password per line`);
   const credentials: Credential[] = [];
   const warnings: string[] = [];
@@ -62,7 +69,6 @@ export function readAuthFile(path: string, text: string = readText(path)): AuthF
       warnings.push(`authFile: line ${i + 1} of ${path} has quotes or padding, which count as part of the login`);
     credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
-  if (credentials.length === 0) throw authFileError(path, 'has no logins: no client could log in');
   if (credentials.length > ENTRIES_MAX)
     throw authFileError(path, `has ${credentials.length} entries; at most ${ENTRIES_MAX} are allowed`);
   return { credentials, warnings: [...warnings, ...filePermissionWarnings('authFile', path)] };

@@ -1,6 +1,6 @@
 import { hostAndPort, isLoopback, type ListenOptions } from '../base/addresses.ts';
-import { RaftkvError } from '../base/errors.ts';
 import { httpListenHost, yieldsHttpPort } from './http-port.ts';
+import { UnsafeConfigError } from './problems.ts';
 import { type Config, listenHost, type NodeConfig } from './schema.ts';
 
 /**
@@ -17,12 +17,10 @@ interface DataPort extends Pick<ListenOptions, 'host' | 'port' | 'portName' | 's
   readonly kind: PortKind;
 }
 
-export class ExposedPortError extends RaftkvError {}
-
 /**
  * @param findAddresses returns the addresses that a port binds. A name proves nothing: a machine's own name may resolve
  * to loopback, and `localhost` to a network address.
- * @throws ExposedPortError CONFIG_INVALID
+ * @throws UnsafeConfigError
  */
 export async function requireProtectedPorts(
   config: Config,
@@ -38,8 +36,7 @@ export async function requireProtectedPorts(
   }
   if (exposed.length === 0) return;
   const ports = exposed.map(({ setting, host, port }) => `${setting} ${hostAndPort(host, port)}`);
-  throw new ExposedPortError(
-    'CONFIG_INVALID',
+  throw new UnsafeConfigError(
     `node ${node.id} would give its data to anyone on the network, without authentication, on ${ports.join(', ')}`,
     `${describeProtection(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
       'RAFTKV_TRUSTED_NETWORK=true, or "trustedNetwork": true in cluster.json. See docs/guides/security.md.',

@@ -1,8 +1,7 @@
-import { existsSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { statSync } from 'node:fs';
 import * as z from 'zod/mini';
 import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
-import { didYouMean, previewValue } from '../base/errors.ts';
+import { didYouMean, previewValue, RaftkvError } from '../base/errors.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { printable } from '../base/printable.ts';
@@ -16,6 +15,13 @@ import type { Config } from './schema.ts';
 export interface Problem {
   readonly path: readonly (string | number)[];
   readonly message: string;
+}
+
+/** A node would expose or overlook data. Only the operator can decide how it should run, so retrying is pointless. */
+export class UnsafeConfigError extends RaftkvError {
+  constructor(message: string, remedy: string) {
+    super('CONFIG_INVALID', message, remedy);
+  }
 }
 
 /** Validates `raw` against `schema` and returns the errors in readable form; empty if it is valid. */
@@ -127,12 +133,8 @@ export function crossFieldWarnings(config: Config): string[] {
 }
 
 function directoryWarnings({ dataDir, archive }: Config): string[] {
-  const warnings: string[] = [];
-  if (existsSync(join(dataDir, 'meta')))
-    warnings.push(`dataDir: ${dataDir} has one node's files, which are ignored; dataDir must be the parent of node-N`);
-  if (archive?.dir !== undefined && isSamePath(archive.dir, dataDir))
-    warnings.push(`archive.dir: ${archive.dir} is also dataDir, so deleting the data would delete its backup`);
-  return warnings;
+  if (archive?.dir === undefined || !isSamePath(archive.dir, dataDir)) return [];
+  return [`archive.dir: ${archive.dir} is also dataDir, so deleting the data would delete its backup`];
 }
 
 function hostWarnings(nodes: Config['nodes']): string[] {

@@ -43,7 +43,7 @@ const SIGNATURES: Signatures<LocalCluster> = {
   close: 'listener',
 };
 
-/** @throws RaftkvError CONFIG_INVALID, DATA_OVERLOOKED, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
+/** @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { ExposedPortError } from '../config/exposure.ts';
+import { UnsafeConfigError } from '../config/problems.ts';
 import type { Membership, NodeEvent } from './types.ts';
 
 /** The IPC messages between a node's process and its parent, and the parent's view of the node based on them. */
@@ -12,14 +12,14 @@ interface FatalMessage {
   readonly code: string;
   readonly message: string;
   readonly remedy: string;
-  /** Whether the spawner leaves the node down, because only the operator can decide how it should run. */
+  /** Whether the spawner leaves the node down. */
   readonly isFinal?: boolean;
 }
 
 export function fatalMessage(error: unknown): FatalMessage {
   const { code, remedy } = error instanceof RaftkvError ? error : { code: 'UNEXPECTED', remedy: '' };
   const message = error instanceof Error ? error.message : String(error);
-  return { kind: 'fatal', code, message, remedy, ...(error instanceof ExposedPortError && { isFinal: true }) };
+  return { kind: 'fatal', code, message, remedy, ...(error instanceof UnsafeConfigError && { isFinal: true }) };
 }
 
 /**

@@ -1,8 +1,8 @@
 import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
-import { RaftkvError } from '../base/errors.ts';
 import { nodesText } from '../base/format.ts';
 import type { Logger } from '../base/logger.ts';
 import { nonLiteralReadings, wouldCreateLiteralName } from '../base/user-input.ts';
+import { UnsafeConfigError } from '../config/problems.ts';
 import type { Config, NodeConfig } from '../config/schema.ts';
 import { readOnlyDisk } from '../offline/directory.ts';
 import { findStoredNodes, readStoredNode, type StoredNode } from '../offline/stored-nodes.ts';
@@ -15,7 +15,7 @@ import { findStoredNodes, readStoredNode, type StoredNode } from '../offline/sto
 
 /**
  * Checks a cluster whose nodes all run on this machine with one `dataDir`.
- * @throws RaftkvError DATA_OVERLOOKED, CONFIG_INVALID
+ * @throws UnsafeConfigError
  */
 export async function requireNoOverlookedData(config: Config): Promise<void> {
   const others = await findDataOfOtherNodes(config, config.nodes);
@@ -29,7 +29,7 @@ export async function requireNoOverlookedData(config: Config): Promise<void> {
  * while the cluster runs on other machines. So only the node that would create the new cluster refuses to start, and
  * only if the data gives no sign that another listed node is in the old cluster.
  *
- * @throws RaftkvError DATA_OVERLOOKED, CONFIG_INVALID
+ * @throws UnsafeConfigError
  */
 export async function mayBootstrap(config: Config, node: NodeConfig, logger: Logger): Promise<boolean> {
   const localNodes = config.nodes.filter(({ host }) => isSameMachine(host, node.host));
@@ -52,7 +52,7 @@ function isSameMachine(first: string, second: string): boolean {
 
 /**
  * Returns the cluster's data in `dataDir`, unless one of `localNodes` has data there, which rules out a bootstrap.
- * @throws RaftkvError if none of them has, and `dataDir` itself is a mistake
+ * @throws UnsafeConfigError if none of them has, and `dataDir` itself is a mistake
  */
 async function findDataOfOtherNodes(
   config: Config,
@@ -90,22 +90,20 @@ async function requireIntendedDataDir(config: Config): Promise<void> {
   }
   // There is no telling where the path was meant to lead, and so whether there is data.
   if (wouldCreateLiteralName(dataDir)) {
-    throw new RaftkvError(
-      'CONFIG_INVALID',
+    throw new UnsafeConfigError(
       `dataDir: ${quoted} does not exist, and has quotes, padding or shell syntax that would become part of its name`,
       'Write the full path. If the name is intended, create the directory first.',
     );
   }
 }
 
-function otherIdsError({ dataDir }: Config, others: ReadonlyMap<number, StoredNode>): RaftkvError {
+function otherIdsError({ dataDir }: Config, others: ReadonlyMap<number, StoredNode>): UnsafeConfigError {
   const ids = [...others.keys()].sort((a, b) => a - b);
   return overlookedError(`the data of ${nodesText(ids)} in ${dataDir}`, 'put the old ids back into the configuration');
 }
 
-function overlookedError(data: string, correction: string): RaftkvError {
-  return new RaftkvError(
-    'DATA_OVERLOOKED',
+function overlookedError(data: string, correction: string): UnsafeConfigError {
+  return new UnsafeConfigError(
     `a new, empty cluster would overlook ${data}`,
     `To use that data, ${correction}. To start empty, move that data elsewhere.`,
   );

@@ -38,6 +38,7 @@ import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
 import { advertiseHttpPort, httpOptionsOf } from './http-options.ts';
 import { describeMemoryShortage, readMemoryBytesMax } from './memory-limit.ts';
+import { mayBootstrap } from './overlooked-data.ts';
 import {
   clientConnectionsMax,
   processCpuMs,
@@ -60,6 +61,8 @@ interface NodeAssembly {
   readonly config: Config;
   readonly node: NodeConfig;
   readonly context: NodeContext;
+  /** Whether the node waits for an existing cluster instead of bootstrapping a new one. */
+  readonly isJoining: boolean;
   readonly secrets: Secrets;
   /** Shared by the client port and the admin port. */
   readonly denials: Denials;
@@ -97,6 +100,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     config,
     node,
     context,
+    isJoining: context.join || !(await mayBootstrap(config, node, context.logger)),
     secrets,
     denials: new Denials(createRateLimitedLog(systemClock, context.logger)),
     stalls: new StallDetector({ clock: systemClock, logger: context.logger, cpuMs: processCpuMs }),
@@ -247,8 +251,8 @@ function watchCapacity(assembly: NodeAssembly): () => CapacityProblem[] {
 async function openStorageAndReplica(
   assembly: NodeAssembly,
 ): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
-  const { config, node, directory, components, closers } = assembly;
-  const { join: isJoining, hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
+  const { config, node, isJoining, directory, components, closers } = assembly;
+  const { hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
   for (const warning of filePermissionWarnings('dataDir', directory)) logger.warn({}, warning);

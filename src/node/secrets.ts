@@ -1,6 +1,6 @@
 import { repeat } from '../base/clock.ts';
 import type { PortTlsOptions, TlsIdentity } from '../base/tls.ts';
-import { readAuthFile } from '../config/auth-file.ts';
+import { readAuthFile, readLogins } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
@@ -91,7 +91,9 @@ async function loadUsers(authFile: string, config: Config, options: LoaderOption
     for (const warning of file.warnings) logger.warn({}, warning);
     return file;
   };
-  const passwordsLoader = await loadFiles([authFile], options, () => logWarnings(readAuthFile(authFile)).credentials);
+  let read = readAuthFile;
+  const passwordsLoader = await loadFiles([authFile], options, () => logWarnings(read(authFile)).credentials);
+  read = readLogins;
   let entries: readonly Credential[] = passwordsLoader.content;
   const permissionsLoader =
     permissionsFile === undefined

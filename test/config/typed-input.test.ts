@@ -57,11 +57,6 @@ describe('a path in the configuration', () => {
     expect(warnings).toEqual([expect.stringContaining(`dataDir: "${dataDir}"`)]);
   });
 
-  it("gets a warning if dataDir is one node's directory", () => {
-    write('data/node-1/meta', '');
-    expect(load({ dataDir: 'data/node-1' }).warnings).toEqual([expect.stringContaining('must be the parent')]);
-  });
-
   it.runIf(platformHas('file modes'))('gets a warning if the archive is dataDir under another name', () => {
     mkdirSync(join(folder, 'data'));
     symlinkSync('data', join(folder, 'link'));

@@ -11,7 +11,7 @@ import { fileDisk } from '../../src/storage/disk/disk.ts';
 import { type MetaState, openMeta } from '../../src/storage/meta.ts';
 
 const SEGMENT = 'wal/0000000000000001.wal';
-const OVERLOOKED = { code: 'DATA_OVERLOOKED' };
+const OVERLOOKED = { code: 'CONFIG_INVALID', message: expect.stringContaining('would overlook') };
 
 let folder: string;
 beforeEach(() => {
@@ -88,7 +88,10 @@ describe('a node without data', () => {
     await store(old, foundedBy(1, 2, 3));
     const warn = vi.fn();
     expect(await check(machines(listed), id, { ...silentLogger, warn })).toBe(false);
-    expect(warn).toHaveBeenCalledWith(expect.objectContaining(OVERLOOKED), expect.stringContaining(`node ${old} in`));
+    expect(warn).toHaveBeenCalledWith(
+      expect.objectContaining({ code: 'CONFIG_INVALID' }),
+      expect.stringContaining(`node ${old} in`),
+    );
   });
 
   it('starts as usual if a listed node on its machine has data', async () => {

@@ -58,6 +58,20 @@ const secured = (changes: Partial<TlsConfig> = {}): Config => ({
 });
 
 describe('the secrets of a node', () => {
+  it.each(['', '# ada:secret\n'])('revoke the last login if the file becomes %j', async (text) => {
+    writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
+    const config = { ...base, authFile };
+    const secrets = await loadSecrets(config, 1, options);
+    const ada = secrets.credentials?.authenticate('ada', 'secret');
+    const watcher = secrets.watch(() => {});
+    writeFileSync(authFile, text);
+    await look();
+    watcher.stop();
+    expect(ada).toMatchObject({ isRevoked: true });
+    expect(secrets.credentials?.authenticate('ada', 'secret')).toBeNull();
+    await expect(loadSecrets(config, 1, options)).rejects.toMatchObject({ code: 'AUTH_FILE_INVALID' });
+  });
+
   it('are empty if the configuration names none', async () => {
     const { credentials, tls } = await loadSecrets(base, 1, options);
     expect({ credentials, tls }).toEqual({ credentials: null, tls: { peers: null, clients: null, admin: null } });

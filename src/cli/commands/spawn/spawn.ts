@@ -8,6 +8,7 @@ import { packageFile } from '../../../base/package.ts';
 import { requireProtectedPorts } from '../../../config/exposure.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
+import { requireNoOverlookedData } from '../../../node/overlooked-data.ts';
 import { findLocalLockHolder } from '../../../offline/directory.ts';
 import { HEARTBEAT_MS } from '../../../storage/lock/protocol.ts';
 import { describeHolder } from '../../../storage/lock/record.ts';
@@ -64,6 +65,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   }
   await Promise.all(config.nodes.map((node) => requireProtectedPorts(config, node, findKnownAddresses)));
   await requireClusterStopped(config, systemClock, logger);
+  await requireNoOverlookedData(config);
   await ignoreInGit(config.dataDir);
   if (config.archive?.dir !== undefined) await ignoreInGit(config.archive.dir);
 

@@ -4,7 +4,7 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { RaftkvError } from '../../../../src/base/errors.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { Supervisor } from '../../../../src/cli/commands/spawn/supervisor.ts';
-import { ExposedPortError } from '../../../../src/config/exposure.ts';
+import { UnsafeConfigError } from '../../../../src/config/problems.ts';
 import { fatalMessage } from '../../../../src/node/messages.ts';
 
 it('retries later if the system cannot create a process', async () => {
@@ -27,15 +27,23 @@ it('retries later if the system cannot create a process', async () => {
 });
 
 it.each([
-  ['leaves a node down that refuses to expose its data', ExposedPortError, { restarts: 0, cannotStart: true }],
-  ['restarts a node whose configuration is being edited', RaftkvError, { restarts: 1, cannotStart: false }],
-])('%s', async (_, ErrorClass, expected) => {
+  [
+    'leaves a node down that refuses to expose or overlook data',
+    new UnsafeConfigError('unsafe', ''),
+    { restarts: 0, cannotStart: true },
+  ],
+  [
+    'restarts a node whose configuration is being edited',
+    new RaftkvError('CONFIG_INVALID', 'invalid'),
+    { restarts: 1, cannotStart: false },
+  ],
+])('%s', async (_, error, expected) => {
   const after = vi.fn(() => () => {});
   const child = Object.assign(new EventEmitter(), { pid: 1, stdout: null, stderr: null });
   const options = { nodeId: 1, clock: { ...systemClock, after }, logger: silentLogger, onChange() {} };
   const supervisor = new Supervisor({ ...options, fork: () => child as never });
   supervisor.start();
-  child.emit('message', fatalMessage(new ErrorClass('CONFIG_INVALID', 'refused')));
+  child.emit('message', fatalMessage(error));
   child.emit('exit', 1, null);
   await expect.poll(() => supervisor.pid).toBeUndefined();
   expect({ restarts: after.mock.calls.length, cannotStart: supervisor.cannotStart }).toEqual(expected);
