@@ -32,14 +32,25 @@ export function withTrustAnchors<Options extends Pick<SecureContextOptions, 'ca'
   const sources = [options.ca ?? []].flat();
   // Node.js has the better error message for a value of the wrong type.
   if (!sources.every((source) => typeof source === 'string' || ArrayBuffer.isView(source))) return options;
-  const trusted = sources.flatMap(certificatesInPem);
-  // OpenSSL does not check the dates of a marked certificate, so an expired CA must not be marked.
-  const anchors = trusted.filter(
-    (each) => isIntermediateAnchor(each, trusted) && Date.parse(each.validTo) >= systemClock.wallMs(),
+  // OpenSSL does not check the dates of a marked certificate, so a CA is marked only while it is valid.
+  const nowMs = systemClock.wallMs();
+  const anchors = intermediateAnchorsIn(sources.map(textOf).join('\n')).filter(
+    ({ validFrom, validTo }) => Date.parse(validFrom) <= nowMs && nowMs <= Date.parse(validTo),
   );
   if (anchors.length === 0) return options;
   // Of two copies of a certificate, OpenSSL keeps the first.
   return { ...options, ca: [...anchors.map(toTrustedPem), ...sources] };
+}
+
+/** A process uses the same `ca` for one connection after another, and a system's bundle takes long to examine. */
+let lastExamined: { readonly pem: string; readonly anchors: readonly X509Certificate[] } = { pem: '', anchors: [] };
+
+function intermediateAnchorsIn(pem: string): readonly X509Certificate[] {
+  if (pem !== lastExamined.pem) {
+    const trusted = certificatesInPem(pem);
+    lastExamined = { pem, anchors: trusted.filter((each) => isIntermediateAnchor(each, trusted)) };
+  }
+  return lastExamined.anchors;
 }
 
 function toTrustedPem({ raw }: X509Certificate): string {

@@ -28,8 +28,9 @@ const HASH_PATTERNS = [
   // PostgreSQL and Django.
   /^(?:SCRAM-SHA-\d+|pbkdf2_sha\d+)\$\d+[:$]\S{22,}/,
 ];
-/** The rest of a line of /etc/passwd, all of which is public. */
-const PASSWD_FIELDS = /^[x*]:\d+:\d+:[^:]*:\/[^:]*:[^:]*$/;
+/** The rest of a line of /etc/passwd, or of a locked account in /etc/shadow, all of which can be guessed. */
+const PASSWD_FIELDS = /^[x*]:\d+:\d+:[^:]*:\/[^:]*:[^:]*$|^[!*]+(?::\d*){7}$/;
+const NO_LOGINS = 'has no logins: no client could log in';
 const PLAIN_PASSWORDS_ONLY = 'but this file takes plain passwords';
 
 interface Credential {
@@ -45,13 +46,23 @@ interface AuthFile {
 
 /** @param text validated in place of the file's content @throws RaftkvError AUTH_FILE_INVALID */
 export function readAuthFile(path: string, text: string = readText(path)): AuthFile {
-  const file = readLogins(path, text);
-  if (file.credentials.length === 0) throw authFileError(path, 'has no logins: no client could log in');
+  const file = parseAuthFile(path, text);
+  if (file.credentials.length === 0) throw authFileError(path, NO_LOGINS);
   return file;
 }
 
-/** Like `readAuthFile`, but accepts a file without logins, so that a running node can revoke the last one. */
-export function readLogins(path: string, text: string = readText(path)): AuthFile {
+/**
+ * Lets a running node revoke its last login. That takes a comment, because a blank file is also what a failed script or
+ * a full disk leaves behind. @throws RaftkvError AUTH_FILE_INVALID
+ */
+export function rereadAuthFile(path: string): AuthFile {
+  const text = readText(path);
+  if (text.trim() === '') throw authFileError(path, 'is blank; to revoke every login, leave a comment in it');
+  const file = parseAuthFile(path, text);
+  return file.credentials.length > 0 ? file : { ...file, warnings: [`authFile: ${path} ${NO_LOGINS}`] };
+}
+
+function parseAuthFile(path: string, text: string): AuthFile {
   if (isJsonCollection(text)) throw authFileError(path, `is JSON, ${PLAIN_PASSWORDS_ONLY}, one user:password per line`);
   const credentials: Credential[] = [];
   const warnings: string[] = [];
@@ -107,7 +118,7 @@ function findCredentialProblem(user: string, password: string): string {
   if (password === '') return 'has no password after the colon';
   if (HASH_PATTERNS.some((pattern) => pattern.test(password.trim())))
     return `has a password hash, as from htpasswd, ${PLAIN_PASSWORDS_ONLY}`;
-  if (PASSWD_FIELDS.test(password)) return `has the format of /etc/passwd, ${PLAIN_PASSWORDS_ONLY}`;
+  if (PASSWD_FIELDS.test(password)) return `has the format of /etc/passwd or /etc/shadow, ${PLAIN_PASSWORDS_ONLY}`;
   if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user name';
   if (Buffer.byteLength(user) > USER_BYTES_MAX) return `has a user name of more than ${USER_BYTES_MAX} bytes`;
   if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX)

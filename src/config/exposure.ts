@@ -29,9 +29,12 @@ export async function requireProtectedPorts(
 ): Promise<void> {
   if (config.trustedNetwork) return;
   const exposed: DataPort[] = [];
+  const addressesByHost = new Map<string, readonly string[]>();
   for (const port of dataPortsOf(config, node)) {
     if (isAuthenticated(config, port.kind)) continue;
-    const address = (await findAddresses(port)).find((each) => !isLoopback(each));
+    const addresses = addressesByHost.get(port.host) ?? (await findAddresses(port));
+    addressesByHost.set(port.host, addresses);
+    const address = addresses.find((each) => !isLoopback(each));
     if (address !== undefined) exposed.push({ ...port, host: address });
   }
   if (exposed.length === 0) return;
@@ -68,7 +71,9 @@ function isAuthenticated({ tls, authFile }: Config, kind: PortKind): boolean {
 function describeProtection({ tls }: Config, exposed: readonly DataPort[]): string {
   const fields = new Set(exposed.map(({ kind }) => `tls.${TLS_FIELDS[kind]}`));
   const certificates =
-    tls === undefined ? 'Turn on TLS with `raftkv certs`' : `Set ${[...fields].join(' and ')} to "mutual"`;
+    tls === undefined
+      ? 'Add the TLS setting that `raftkv certs` prints'
+      : `Set ${[...fields].join(' and ')} to "mutual"`;
   return fields.has('tls.peers')
     ? `${certificates}; passwords do not protect the peer port.`
     : `${certificates}, or add an authFile.`;

@@ -26,8 +26,7 @@ export async function requireNoOverlookedData(config: Config): Promise<void> {
  * Returns whether a node may take part in a bootstrap. If not, it must wait to join an existing cluster.
  *
  * Another node's data does not prove a mistake: this node may have replaced that one, or may share a volume with it,
- * while the cluster runs on other machines. So only the node that would create the new cluster refuses to start, and
- * only if the data gives no sign that another listed node is in the old cluster.
+ * while the cluster runs on other machines. So only a node without peers refuses to start.
  *
  * @throws UnsafeConfigError
  */
@@ -35,10 +34,8 @@ export async function mayBootstrap(config: Config, node: NodeConfig, logger: Log
   const localNodes = config.nodes.filter(({ host }) => isSameMachine(host, node.host));
   const others = await findDataOfOtherNodes(config, localNodes);
   if (others.size === 0) return true;
-  const oldMembers = [...others].flatMap(([id, { meta }]) => [id, ...(meta?.first?.voters ?? [])]);
-  const peers = config.nodes.filter(({ id }) => id !== node.id);
   const error = otherIdsError(config, others);
-  if (peers.every(({ id }) => id > node.id && !oldMembers.includes(id))) throw error;
+  if (config.nodes.length === 1) throw error;
   logger.warn(
     { code: error.code, remedy: `If that cluster is running, there is nothing to do. ${error.remedy}` },
     `this node only joins an existing cluster, because ${error.message}`,

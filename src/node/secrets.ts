@@ -1,6 +1,6 @@
 import { repeat } from '../base/clock.ts';
 import type { PortTlsOptions, TlsIdentity } from '../base/tls.ts';
-import { readAuthFile, readLogins } from '../config/auth-file.ts';
+import { readAuthFile, rereadAuthFile } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
@@ -93,7 +93,7 @@ async function loadUsers(authFile: string, config: Config, options: LoaderOption
   };
   let read = readAuthFile;
   const passwordsLoader = await loadFiles([authFile], options, () => logWarnings(read(authFile)).credentials);
-  read = readLogins;
+  read = rereadAuthFile;
   let entries: readonly Credential[] = passwordsLoader.content;
   const permissionsLoader =
     permissionsFile === undefined

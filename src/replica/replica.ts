@@ -143,7 +143,7 @@ export interface MemberView {
   /** Whether the leader will promote this learner automatically. `replaces` is the voter that it will replace, or 0. */
   readonly joins: boolean;
   readonly replaces: NodeId;
-  /** The highest index up to which the member's log is known to match the leader's. */
+  /** The highest index that the member has acknowledged to this leader. */
   readonly matchIndex: number;
   readonly state: 'leader' | 'probe' | 'replicate' | 'snapshot' | 'unreachable';
   /** Whether the member's data directory is eligible to vote. False while it is recovering, regardless of its role. */

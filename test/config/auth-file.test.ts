@@ -127,6 +127,7 @@ describe('an auth file in another format', () => {
     `app:$argon2id$v=19$m=65536,t=3,p=4$c2FsdA$${digest}`,
     `app:SCRAM-SHA-256$4096:c2FsdA==$${digest}`,
     'app:x:1000:1000:secret:/home/app:/bin/sh',
+    'app:!:19000:0:99999:7:::',
     '{"app":"secret"}',
     '{\n  "app": "secret"\n}',
   ])('is refused without being quoted: %j', (content) => {

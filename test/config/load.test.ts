@@ -410,6 +410,8 @@ describe('warnings', () => {
 describe('an unknown variable', () => {
   it.each([
     ['RAFTKV_AUTHFILE', 'RAFTKV_AUTH_FILE'],
+    ['raftkv_auth_file', 'RAFTKV_AUTH_FILE'],
+    ['RAFT_KV_AUTH_FILE', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV_authFile', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV__AUTH-FILE ', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV_AUHT_FILE', 'RAFTKV_AUTH_FILE'],

@@ -153,12 +153,4 @@ describe('the setting permissionsFile', () => {
       'permissionsFile: requires authFile',
     );
   });
-
-  it('causes a warning unless the peer port has TLS', () => {
-    const settings = { ...CLUSTER, authFile: 'u', permissionsFile: 'p' };
-    const warning = expect.stringContaining('can bypass the permissions');
-    expect(validateConfigObject(settings).warnings).toEqual([warning]);
-    expect(validateConfigObject({ ...settings, tls: { ...TLS, peers: 'plain' } }).warnings).toEqual([warning]);
-    expect(validateConfigObject({ ...settings, tls: TLS }).warnings).toEqual([]);
-  });
 });

@@ -61,7 +61,6 @@ describe('a node without data', () => {
       message: `a new, empty cluster would overlook the data of node 1 in ${join(folder, 'data')}`,
       remedy: expect.stringMatching(/put the old ids back.*move that data elsewhere/),
     });
-    await expect(check(machines([4, 5, 6]), 4)).rejects.toMatchObject(OVERLOOKED);
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
   });
 
@@ -83,6 +82,7 @@ describe('a node without data', () => {
   it.each([
     ['it replaces the node on its machine', { old: 2, listed: [1, 3, 4], id: 4 }],
     ['it was wiped, and a removed node has left its data', { old: 1, listed: [2, 3, 4], id: 2 }],
+    ['it was wiped after all the first members were replaced', { old: 1, listed: [4, 5, 6], id: 4 }],
     ['it shares a volume with another host, or the machines have swapped ids', { old: 2, listed: [1, 2, 3], id: 1 }],
   ])('only joins if %s', async (_what, { old, listed, id }) => {
     await store(old, foundedBy(1, 2, 3));

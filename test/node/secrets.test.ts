@@ -58,7 +58,10 @@ const secured = (changes: Partial<TlsConfig> = {}): Config => ({
 });
 
 describe('the secrets of a node', () => {
-  it.each(['', '# ada:secret\n'])('revoke the last login if the file becomes %j', async (text) => {
+  it.each([
+    { text: '# ada:secret\n', isRevoked: true, log: 'has no logins' },
+    { text: '', isRevoked: false, log: 'to revoke every login, leave a comment' },
+  ])('with the last login replaced by $text, revoke it: $isRevoked', async ({ text, isRevoked, log }) => {
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const config = { ...base, authFile };
     const secrets = await loadSecrets(config, 1, options);
@@ -67,8 +70,9 @@ describe('the secrets of a node', () => {
     writeFileSync(authFile, text);
     await look();
     watcher.stop();
-    expect(ada).toMatchObject({ isRevoked: true });
-    expect(secrets.credentials?.authenticate('ada', 'secret')).toBeNull();
+    expect(ada).toMatchObject({ isRevoked });
+    expect(secrets.credentials?.authenticate('ada', 'secret')).toBe(isRevoked ? null : ada);
+    expect(logged.map(({ message }) => message)).toContainEqual(expect.stringContaining(log));
     await expect(loadSecrets(config, 1, options)).rejects.toMatchObject({ code: 'AUTH_FILE_INVALID' });
   });
 

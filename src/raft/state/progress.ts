@@ -151,6 +151,11 @@ export class Progress {
     this.#probeSent = true;
   }
 
+  /** Where the follower's log probably ends: good for probing and for reporting its lag, but not for committing. */
+  get lastAcknowledgedIndex(): number {
+    return Math.max(this.matchIndex, this.earlierMatchIndex);
+  }
+
   /**
    * Records a new connection. Earlier messages may have been lost, so the follower is probed again.
    *
@@ -161,7 +166,7 @@ export class Progress {
    */
   recordConnect(logStart: number): void {
     this.isConnected = true;
-    this.earlierMatchIndex = Math.max(this.earlierMatchIndex, this.matchIndex);
+    this.earlierMatchIndex = this.lastAcknowledgedIndex;
     this.matchIndex = 0;
     this.probeAgain(logStart);
   }
@@ -173,7 +178,7 @@ export class Progress {
    */
   probeAgain(logStart: number): void {
     this.#catchUp.reset();
-    this.#probeFrom(Math.max(this.matchIndex, this.earlierMatchIndex, logStart) + 1);
+    this.#probeFrom(Math.max(this.lastAcknowledgedIndex, logStart) + 1);
   }
 
   /** Measures whether the follower keeps up with a log that ends at `lastIndex`. Call on each periodic heartbeat. */

@@ -78,7 +78,7 @@ export class MemberRequests extends Component {
       address: detail?.address ?? null,
       joins: detail?.joins ?? false,
       replaces: detail?.replaces ?? NO_NODE,
-      matchIndex: isSelf ? log.lastIndex : (progress?.matchIndex ?? 0),
+      matchIndex: isSelf ? log.lastIndex : (progress?.lastAcknowledgedIndex ?? 0),
       state: isSelf ? 'leader' : this.context.transport.isUp(id) ? (progress?.state ?? 'probe') : 'unreachable',
       hasRights: isSelf || progress?.canVote === true,
       problem: isSelf ? '' : this.context.transport.problemOf(id).problem,

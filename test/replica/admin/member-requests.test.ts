@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
+import { Progress } from '../../../src/raft/state/progress.ts';
 import { type ChangeRefusal, type Input, type MemberChange, NO_NODE } from '../../../src/raft/state/types.ts';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
 import { MemberRequests } from '../../../src/replica/admin/member-requests.ts';
@@ -32,6 +33,15 @@ describe('membership requests', () => {
     const context = contextOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
     loop = loopOf(core, { step, pendingRequests: new PendingRequests(context.clock) });
     requests = new MemberRequests(context, loop);
+  });
+
+  it('report the position of a member that has reconnected and not yet acknowledged anything', () => {
+    lead();
+    const progress = new Progress(1, core.options.flow, 0);
+    progress.matchIndex = 7;
+    progress.recordConnect(0);
+    core.leading?.progress.set(3, progress);
+    expect(requests.view()?.members.find(({ id }) => id === 3)).toMatchObject({ matchIndex: 7 });
   });
 
   function lead(): void {

@@ -74,8 +74,8 @@ export const accessMutants: readonly Mutant[] = [
     fault: 'keeps a subscription open after its user has lost the grant',
     file: 'server/clients/client-state.ts',
     within: 'reauthorize',
-    find: 'if (!user.grants.isEnforced) return true;',
-    replace: 'if (!user.grants.isEnforced || this.stream !== null) return true;',
+    find: 'if (!user.grants?.isEnforced) return true;',
+    replace: 'if (!user.grants?.isEnforced || this.stream !== null) return true;',
     test: PERMISSIONS,
   },
   {
