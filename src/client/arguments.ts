@@ -84,8 +84,8 @@ export function checkSetOptions(options: SetOptions, rules = SET_OPTION_RULES): 
 }
 
 /** @throws RaftkvError `code` if an option is unknown, missing or invalid */
-export function checkOptions(options: object | undefined, rules: Rules, code: ErrorCode = 'REQUEST_INVALID'): void {
-  if (options !== undefined && (!OBJECT_RULE.accepts(options) || Array.isArray(options))) {
+export function checkOptions(options: unknown, rules: Rules, code: ErrorCode = 'REQUEST_INVALID'): void {
+  if (options !== undefined && !isOptionsObject(options)) {
     const actual = Object.values(rules).some(({ isSecret }) => isSecret)
       ? describeType(options)
       : previewValue(options);
@@ -94,7 +94,6 @@ export function checkOptions(options: object | undefined, rules: Rules, code: Er
   for (const name in options) {
     if (!Object.hasOwn(rules, name)) throw new RaftkvError(code, describeUnknownOption(name, rules));
   }
-  if (options !== undefined && !isOptionsObject(options)) warnAboutBuiltInObject(options);
   for (const name in rules) {
     const rule = rules[name];
     const value: unknown = options === undefined ? undefined : Reflect.get(options, name);
@@ -106,32 +105,23 @@ export function checkOptions(options: object | undefined, rules: Rules, code: Er
   }
 }
 
-/** False for arrays, dates, promises, signals and other built-in objects, whose content is not in their properties. */
-export function isOptionsObject(value: unknown): value is object {
-  if (typeof value !== 'object' || value === null) return false;
-  return value.constructor === Object || Object.prototype.toString.call(value) === '[object Object]';
-}
-
-function warnAboutBuiltInObject(options: object): void {
+/** False for arrays, and for dates, promises, signals and other built-in objects, whose content is not in properties. */
+function isOptionsObject(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
+  if (value.constructor === Object || Object.prototype.toString.call(value) === '[object Object]') return true;
   // A module's namespace is a built-in object too, but has properties.
-  if (Object.keys(options).length === 0)
-    warnOnce(`a call ignores the ${options.constructor?.name}`, () => 'that it received in place of its options');
+  return Object.keys(value).length > 0;
 }
 
-export function describeUnknownOption(name: string, rules: Rules): string {
+/** Compares the name, because under Jest an object literal may belong to another realm. */
+export function isPlainObject(value: unknown): value is object {
+  return isOptionsObject(value) && (value.constructor?.name ?? 'Object') === 'Object';
+}
+
+function describeUnknownOption(name: string, rules: Rules): string {
   const known = Object.keys(rules);
   const hint = didYouMean(name, known) || (known.length > 0 ? `; the valid options are ${known.join(', ')}` : '');
   return `the option ${previewValue(name)} is unknown${hint}`;
-}
-
-/** Exported so that tests, which share a process, can clear it. */
-export const warnedSubjects = new Set<string>();
-
-/** Warns about an ignored argument. `subject` is remembered forever, so it must not contain the application's data. */
-export function warnOnce(subject: string, explain: () => string): void {
-  if (warnedSubjects.has(subject)) return;
-  warnedSubjects.add(subject);
-  process.emitWarning(`raftkv: ${subject} ${explain()}`, { code: 'RAFTKV_ARGUMENT_IGNORED' });
 }
 
 export function describeType(value: unknown): string {

@@ -17,7 +17,7 @@ import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write 
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
 import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
-import { checkUnused, isCalledByIteration } from './unused-arguments.ts';
+import { checkUnused } from './unused-arguments.ts';
 
 export class TransactionAttempt {
   /** The error of a failed read, which distinguishes it from an error of the application. */
@@ -54,7 +54,7 @@ export class TransactionAttempt {
   /** The application's view. Its methods do not use `this`, so they can be destructured. */
   static #viewOf(attempt: TransactionAttempt): TransactionContext {
     return {
-      getItem(key) {
+      async getItem(key) {
         checkUnused('transaction.getItem', 1, arguments);
         return attempt.#getItem(key);
       },
@@ -87,7 +87,6 @@ export class TransactionAttempt {
         attempt.#sum(key, by, options);
       },
       delete(key) {
-        if (arguments.length > 1) attempt.#rejectCondition(key, [...arguments]);
         checkUnused('transaction.delete', 1, arguments);
         attempt.write(key, () => null);
       },
@@ -298,21 +297,6 @@ export class TransactionAttempt {
       () => {},
     );
     return result;
-  }
-
-  /** Ignoring the version of a `delete` is safe only if this run has read it, which the commit then checks. */
-  #rejectCondition(key: string, args: readonly unknown[]): void {
-    // A version is never a number, but the index that `forEach` passes is.
-    const conditions = args.slice(1).filter((value) => typeof value !== 'number');
-    const uniques = conditions.map((value) => (typeof value === 'object' ? Object(value).unique : value));
-    const isUnchecked = (unique: unknown) =>
-      /^\d+$/.test(String(unique)) && String(unique) !== this.#readResults.get(key)?.unique;
-    if (isCalledByIteration(args.slice(0, 3)) || !uniques.some(isUnchecked)) return;
-    throw new RaftkvError(
-      'REQUEST_INVALID',
-      `transaction.delete takes no unique, and would delete any version of ${previewValue(key)}`,
-      'Read the item with transaction.getItem, and delete it only if its unique matches.',
-    );
   }
 
   #checkWritable(key: string): void {

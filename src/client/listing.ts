@@ -35,9 +35,6 @@ const LIST_LAST_LINE_PATTERN = /^EN/;
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';
 
-/** Options of listings, subscriptions and commands with which a caller would expect `deleteAll` to delete less. */
-const NARROWING_OPTIONS = ['after', 'limit', 'exact', 'dryRun'];
-
 export const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = {
   allowEmptyPrefix: BOOLEAN_RULE,
   signal: SIGNAL_RULE,
@@ -112,11 +109,6 @@ export class Listings {
     deleteItem: (key: ListedItem['key'], unique?: string) => Promise<boolean>,
   ): Promise<number> {
     if (prefix === '') this.#checkEmptyPrefixAllowed(options);
-    const narrowing = NARROWING_OPTIONS.find((name) => (Object(options)[name] ?? false) !== false);
-    if (narrowing !== undefined) {
-      const message = `the option ${narrowing} is not supported, and ignoring it would delete every item under the prefix`;
-      throw new RaftkvError('REQUEST_INVALID', message, 'Select the items with list or keys, and delete each one.');
-    }
     return runMultiStep(async (track) => {
       let count = 0;
       for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY, undefined, (request) => request(scope))) {
@@ -132,7 +124,6 @@ export class Listings {
 
   /** An empty prefix is often an unset variable, and a `keyPrefix` may cover all the data of an application. */
   #checkEmptyPrefixAllowed(options: DeleteAllOptions | undefined): void {
-    checkOptions(options, DELETE_ALL_OPTION_RULES);
     if (options?.allowEmptyPrefix) return;
     const scope = this.#keyPrefix === '' ? 'in the cluster' : `under the keyPrefix ${previewValue(this.#keyPrefix)}`;
     throw new RaftkvError(

@@ -30,6 +30,11 @@ export function connect(url: string | URL, options?: Omit<ConnectOptions, 'nodes
 export function connect(options: ConnectOptions): RaftkvClient;
 export function connect(target: string | URL | ConnectOptions, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient {
   const isUrl = typeof target === 'string' || target instanceof URL;
-  checkUnused(isUrl ? 'connect(url, options)' : 'connect(options)', isUrl ? 2 : 1, arguments);
+  // A number is the index that `map` passes.
+  if (!isUrl && options !== undefined && options !== null && typeof options !== 'number') {
+    const remedy = 'Pass all options in one object, as in connect({ nodes, tls }).';
+    throw new RaftkvError('CONFIG_INVALID', 'connect takes a second argument only after a URL', remedy);
+  }
+  checkUnused('connect', 2, arguments);
   return createClient(isUrl ? parseUrl(String(target), options) : target, systemClock, systemRandom);
 }

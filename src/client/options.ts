@@ -71,13 +71,8 @@ function resolveLogin({ user, password = '' }: ConnectOptions): ClientSettings['
     return typeof password === 'string'
       ? `${user} ${password}`
       : async () => `${user} ${await load(password, TEXT_RULE)}`;
-  // Released versions accept this, so it cannot be an error.
-  if (password !== '') {
-    const message =
-      'raftkv: the password is ignored, because there is no user. Pass user as well, or the client never logs in.';
-    process.emitWarning(message, { code: 'RAFTKV_PASSWORD_WITHOUT_USER' });
-  }
-  return null;
+  if (password === '') return null;
+  throw new RaftkvError('CONFIG_INVALID', 'the password has no user', 'Pass user as well, or remove the password.');
 }
 
 function orFunction({ expectation, accepts }: OptionRule): OptionRule {

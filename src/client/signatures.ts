@@ -1,12 +1,12 @@
-/** The arguments that the client's methods accept, and the misplaced conditions that would destroy data if ignored. */
+/** The arguments that the client's methods accept. */
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, ConditionalOptions, RaftkvClient } from './api.ts';
-import { BOOLEAN_RULE, CALL_OPTION_RULES, checkOptions, type OptionRules, TEXT_RULE } from './arguments.ts';
+import { CALL_OPTION_RULES, checkOptions, isPlainObject, type OptionRules, TEXT_RULE } from './arguments.ts';
 import { DELETE_ALL_OPTION_RULES } from './listing.ts';
-import { checkUnused, isPlainObject, mayBeEventData, type Signatures } from './unused-arguments.ts';
+import type { Signatures } from './unused-arguments.ts';
 
 const READ = { count: 2, options: CALL_OPTION_RULES };
-const CLOSE = { count: 1, options: { drain: BOOLEAN_RULE } };
+const SYNC = { count: 2, isSync: true } as const;
 const CONDITIONAL_OPTION_RULES: OptionRules<ConditionalOptions> = { unique: TEXT_RULE, ...CALL_OPTION_RULES };
 
 export const CLIENT_SIGNATURES: Signatures<Omit<RaftkvClient, 'close'>> = {
@@ -26,22 +26,17 @@ export const CLIENT_SIGNATURES: Signatures<Omit<RaftkvClient, 'close'>> = {
   transact: 2,
   list: 2,
   listJson: 2,
-  entries: 2,
-  keys: 2,
+  entries: SYNC,
+  keys: SYNC,
   deleteAll: { count: 2, options: DELETE_ALL_OPTION_RULES },
   follow: 2,
   followJson: 2,
   watch: 2,
-  on: 2,
-  once: 2,
-  off: 2,
-  removeListener: 2,
+  on: SYNC,
+  once: SYNC,
+  off: SYNC,
+  removeListener: SYNC,
 };
-
-/** `close` takes options, but is also used as an event listener. */
-export function checkCloseArguments(args: ArrayLike<unknown>): void {
-  checkUnused('store.close', mayBeEventData(args[0]) ? 'listener' : CLOSE, args);
-}
 
 /** What follows the key of `delete`, or the TTL of `touch`. */
 type Condition = string | ConditionalOptions | undefined;
@@ -56,15 +51,10 @@ export function callOptionsOf(condition: Condition, options: CallOptions | undef
  * version has no `unique`, and would make the call unconditional.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function uniqueOf(condition: Condition, options: ConditionalOptions | undefined): string | undefined {
-  const hasOptions = isPlainObject(condition);
-  if (hasOptions) checkOptions(condition, CONDITIONAL_OPTION_RULES);
-  const unique = hasOptions ? condition.unique : condition;
-  const hasMisplacedUnique = options?.unique !== undefined && options.unique !== unique;
-  if (!hasMisplacedUnique && !(hasOptions && condition.signal && options?.signal)) return unique;
-  throw new RaftkvError(
-    'REQUEST_INVALID',
-    `the ${hasMisplacedUnique ? 'unique' : 'signal'} in the last argument would be ignored`,
-    'Call delete(key, { unique, signal }) or touch(key, ttlSeconds, { unique, signal }).',
-  );
+export function uniqueOf(condition: Condition, options: CallOptions | undefined): string | undefined {
+  if (!isPlainObject(condition)) return condition;
+  checkOptions(condition, CONDITIONAL_OPTION_RULES);
+  if (condition.signal && options?.signal)
+    throw new RaftkvError('REQUEST_INVALID', 'the call has two signals', 'Combine them with AbortSignal.any.');
+  return condition.unique;
 }

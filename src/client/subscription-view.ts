@@ -5,7 +5,7 @@
 import { inspect } from 'node:util';
 import type { Item, Subscription } from './api.ts';
 import { parseJson } from './items.ts';
-import { checkUnused } from './unused-arguments.ts';
+import { checkMethods } from './unused-arguments.ts';
 
 type Decode<Source, Value> = (key: string, source: Source) => Value;
 
@@ -15,35 +15,36 @@ export function createSubscriptionView<Value>(
   decode: Decode<Item, Value>,
 ): Subscription<Value> {
   const decodeChange = (key: string, item: Item | null) => (item === null ? null : decode(key, item));
-  return {
-    items: new MapView(subscription.items, keyPrefix, decode),
-    get status() {
-      return subscription.status;
+  return checkMethods<Subscription<Value>>(
+    'subscription',
+    { current: 'listener' },
+    {
+      items: new MapView(subscription.items, keyPrefix, decode),
+      get status() {
+        return subscription.status;
+      },
+      get lastError() {
+        return subscription.lastError;
+      },
+      current: () => subscription.current(),
+      [Symbol.asyncIterator]() {
+        // Not a generator, whose `return` would have to wait for the next change.
+        const source = subscription[Symbol.asyncIterator]();
+        const iterator: AsyncIterableIterator<ReadonlyMap<string, Value | null>> = {
+          async next() {
+            const step = await source.next();
+            return step.done ? step : { done: false, value: new MapView(step.value, keyPrefix, decodeChange) };
+          },
+          async return(value) {
+            await source.return?.();
+            return { done: true, value };
+          },
+          [Symbol.asyncIterator]: () => iterator,
+        };
+        return iterator;
+      },
     },
-    get lastError() {
-      return subscription.lastError;
-    },
-    current() {
-      checkUnused('subscription.current', 0, arguments);
-      return subscription.current();
-    },
-    [Symbol.asyncIterator]() {
-      // Not a generator, whose `return` would have to wait for the next change.
-      const source = subscription[Symbol.asyncIterator]();
-      const iterator: AsyncIterableIterator<ReadonlyMap<string, Value | null>> = {
-        async next() {
-          const step = await source.next();
-          return step.done ? step : { done: false, value: new MapView(step.value, keyPrefix, decodeChange) };
-        },
-        async return(value) {
-          await source.return?.();
-          return { done: true, value };
-        },
-        [Symbol.asyncIterator]: () => iterator,
-      };
-      return iterator;
-    },
-  };
+  );
 }
 
 /** Returns a decoder that parses each version of an item only once. */

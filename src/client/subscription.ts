@@ -15,7 +15,7 @@ import type { Reply } from './nodes/reply-reader.ts';
 import type { SharedStream, TurnRequest } from './nodes/shared-connection.ts';
 import type { SharedStreams } from './nodes/shared-streams.ts';
 import { IdleTimer } from './nodes/timers.ts';
-import { checkUnused } from './unused-arguments.ts';
+import { checkMethods } from './unused-arguments.ts';
 
 interface SubscribeOptions {
   readonly isExact: boolean;
@@ -42,20 +42,21 @@ export function subscribe(streams: SharedStreams, prefix: string, options: Subsc
 }
 
 function publicViewOf(subscription: SubscriptionState): Subscription {
-  return {
-    items: subscription.mirror.items,
-    get status() {
-      return subscription.status;
+  return checkMethods<Subscription>(
+    'subscription',
+    { current: 'listener' },
+    {
+      items: subscription.mirror.items,
+      get status() {
+        return subscription.status;
+      },
+      get lastError() {
+        return subscription.lastError;
+      },
+      current: () => subscription.sync(),
+      [Symbol.asyncIterator]: () => subscription.mirror.changes(),
     },
-    get lastError() {
-      return subscription.lastError;
-    },
-    current() {
-      checkUnused('subscription.current', 'listener', arguments);
-      return subscription.sync();
-    },
-    [Symbol.asyncIterator]: () => subscription.mirror.changes(),
-  };
+  );
 }
 
 interface Deferred {

@@ -1,18 +1,28 @@
 /**
- * Reports the arguments that a function ignores, which only JavaScript callers can pass. Released versions accept such
- * calls, so they cause a process warning instead of an error. It never quotes a value, which may be a password.
+ * Rejects the arguments that a function would ignore, but not those that it gets as a callback.
+ *
+ * Cleanup methods such as `close` and `release` are not checked. Events and test hooks pass them arbitrary values, and
+ * an error would leave the resource open.
  */
 import { isMap, isSet } from 'node:util/types';
-import { describeType, describeUnknownOption, isOptionsObject, type Rules, warnOnce } from './arguments.ts';
+import { RaftkvError } from '../base/errors.ts';
+import { checkOptions, describeType, isPlainObject, type Rules } from './arguments.ts';
 
 /**
  * What a function accepts:
  *
  * - A number: at most this many arguments, which the function validates.
- * - `count` and `options`: likewise, but the last argument has options that the function does not validate.
- * - `listener`: nothing, but applications use it as an event listener, as in `process.on('SIGTERM', held.release)`.
+ * - `listener`: nothing, but any result may be passed to it, as in `write().then(subscription.current)`.
  */
-type Signature = number | { readonly count: number; readonly options: Rules } | 'listener';
+type Signature = number | 'listener' | DetailedSignature;
+
+interface DetailedSignature {
+  readonly count: number;
+  /** The options in the last argument, if an iteration may pass an index in their place. */
+  readonly options?: Rules;
+  /** For a method that returns no promise, and so has to throw. */
+  readonly isSync?: true;
+}
 
 /** Requires a signature for every named method, so that none goes unchecked. */
 export type Signatures<Methods> = {
@@ -21,30 +31,13 @@ export type Signatures<Methods> = {
     : never]: Signature;
 };
 
-/** Warns once about an argument or option that the function `name` does not use. */
+/** @throws RaftkvError REQUEST_INVALID if the function `name` would not use an argument or option */
 export function checkUnused(name: string, signature: Signature, args: ArrayLike<unknown>): void {
   // Small enough for V8 to inline, so that a correct call does not allocate `arguments`.
-  if (args.length > validatedCountOf(signature)) warnAboutUnused(name, signature, args);
+  if (args.length > validatedCountOf(signature)) checkRemaining(name, signature, args);
 }
 
-function warnAboutUnused(name: string, signature: Signature, args: ArrayLike<unknown>): void {
-  if (isCalledByIteration(args)) return;
-  for (let index = validatedCountOf(signature); index < args.length; index++) {
-    const value = args[index];
-    if (value === undefined || value === null || (signature === 'listener' && mayBeEventData(value))) continue;
-    const rules = typeof signature === 'object' && index < signature.count ? signature.options : undefined;
-    // An AbortController or a Request works in place of `{ signal }`.
-    if (rules?.['signal']?.accepts(Object(value).signal) && !isPlainObject(value)) continue;
-    if (rules !== undefined && isOptionsObject(value)) checkUnusedOptions(name, rules, value);
-    else
-      warnOnce(`${name} ignores argument ${index + 1}`, () => `(${describeType(value)}): ${usageOf(signature, index)}`);
-  }
-}
-
-/**
- * Adds `checkUnused` to each method, in place. This is slow, so the methods of short-lived objects call it themselves.
- * @param owner precedes the method's name in warnings
- */
+/** Adds `checkUnused` to each method, in place. This is slow, so the methods of a transaction call it themselves. */
 export function checkMethods<Methods extends object>(
   owner: string,
   signatures: Partial<Signatures<NoInfer<Methods>>>,
@@ -55,10 +48,15 @@ export function checkMethods<Methods extends object>(
     if (typeof method !== 'function') continue;
     const validatedCount = validatedCountOf(signature);
     const fullName = `${owner}.${name}`;
-    const check = (...args: unknown[]) => warnAboutUnused(fullName, signature, args);
+    const check = (...args: unknown[]) => checkRemaining(fullName, signature, args);
     // V8 does not allocate `arguments` if it is only counted and forwarded.
     const checked = function (this: unknown): unknown {
-      if (arguments.length > validatedCount) Reflect.apply(check, undefined, arguments);
+      try {
+        if (arguments.length > validatedCount) Reflect.apply(check, undefined, arguments);
+      } catch (error) {
+        if (typeof signature === 'object' && signature.isSync) throw error;
+        return Promise.reject(error);
+      }
       return Reflect.apply(method, this, arguments);
     };
     // Memoizers and test runners depend on a function's length.
@@ -68,54 +66,49 @@ export function checkMethods<Methods extends object>(
   return methods;
 }
 
+/** Tells a signal, bare or in options, from the result that a callback gets. A lock has a signal, but also methods. */
+export function isMeantAsSignal(value: unknown): boolean {
+  const values = isPlainObject(value) ? Object.values(value) : [value];
+  return values.some((each) => each instanceof AbortSignal) && !values.some((each) => typeof each === 'function');
+}
+
+function validatedCountOf(signature: Signature): number {
+  if (typeof signature !== 'object') return signature === 'listener' ? 0 : signature;
+  return signature.options === undefined ? signature.count : signature.count - 1;
+}
+
+function checkRemaining(name: string, signature: Signature, args: ArrayLike<unknown>): void {
+  if (signature === 'listener' ? !isMeantAsSignal(args[0]) : isCalledByIteration(args)) return;
+  const { count, options } = typeof signature === 'object' ? signature : { count: validatedCountOf(signature) };
+  if (options !== undefined) checkOptions(requestedOptionsOf(args[count - 1]), options);
+  for (let index = count; index < args.length; index++) {
+    if (args[index] === undefined || args[index] === null) continue;
+    // The value may be a password.
+    const message = `${name} cannot use argument ${index + 1} (${describeType(args[index])})`;
+    throw new RaftkvError('REQUEST_INVALID', message, `Pass ${count === 0 ? 'no arguments' : `at most ${count}`}.`);
+  }
+}
+
+/** Omits what requests nothing: absent values, and the rest of an AbortController or Request that has the signal. */
+function requestedOptionsOf(value: unknown): unknown {
+  if (!isPlainObject(value)) {
+    // An instance of the application's own class has its options as own properties.
+    const hasOnlySignal = Object(value).signal instanceof AbortSignal && Object.keys(Object(value)).length === 0;
+    return hasOnlySignal ? undefined : (value ?? undefined);
+  }
+  const isPresent = (option: unknown) => option !== undefined && option !== null;
+  if (Object.values(value).every(isPresent)) return value;
+  return Object.fromEntries(Object.entries(value).filter(([, option]) => isPresent(option)));
+}
+
 /**
  * Recognizes what `map`, `forEach` and `Array.from` pass to a callback, as in `keys.map(store.get)`. The first argument
  * says nothing, because a wrapper may have rewritten it.
  */
-export function isCalledByIteration(args: ArrayLike<unknown>): boolean {
+function isCalledByIteration(args: ArrayLike<unknown>): boolean {
   const { 1: index, 2: collection } = args;
   if (args.length === 2) return typeof index === 'number';
   if (args.length !== 3 || typeof collection !== 'object' || collection === null) return false;
   if (isSet(collection) || isMap(collection)) return collection.has(index);
   return (typeof index === 'number' || typeof index === 'string') && Object.hasOwn(collection, index);
-}
-
-function validatedCountOf(signature: Signature): number {
-  if (typeof signature === 'number') return signature;
-  return signature === 'listener' ? 0 : signature.count - 1;
-}
-
-function usageOf(signature: Signature, index: number): string {
-  if (typeof signature === 'object' && index < signature.count)
-    return `it must be an object such as { ${Object.keys(signature.options).join(', ')} }`;
-  const count = typeof signature === 'object' ? signature.count : validatedCountOf(signature);
-  return count === 0 ? 'it takes no arguments' : `it takes only ${count}`;
-}
-
-/**
- * Events and hooks pass names, errors, test contexts and servers. A signal, a bare callback or a flat object was
- * meant to have an effect. This calls no getter, because cleanup must not fail.
- */
-export function mayBeEventData(value: unknown): boolean {
-  if (typeof value === 'function') return Object.keys(value).length > 0;
-  if (!isPlainObject(value)) return !(value instanceof AbortSignal);
-  const properties = Object.values(Object.getOwnPropertyDescriptors(value));
-  const isSetting = ({ get, value: content }: PropertyDescriptor) =>
-    get === undefined && (Object(content) !== content || content instanceof AbortSignal);
-  return properties.length === 0 || !properties.every(isSetting);
-}
-
-/** Compares the name, because under Jest an object literal may belong to another realm. */
-export function isPlainObject(value: unknown): value is object {
-  return isOptionsObject(value) && (value.constructor?.name ?? 'Object') === 'Object';
-}
-
-function checkUnusedOptions(name: string, rules: Rules, options: object): void {
-  for (const option in options) {
-    const value: unknown = Reflect.get(options, option);
-    const rule = Object.hasOwn(rules, option) ? rules[option] : undefined;
-    if (value === undefined || value === null || rule?.accepts(value)) continue;
-    if (rule === undefined) warnOnce(`${name} ignores an option:`, () => describeUnknownOption(option, rules));
-    else warnOnce(`${name} ignores ${option}:`, () => `it must be ${rule.expectation}, not ${describeType(value)}`);
-  }
 }

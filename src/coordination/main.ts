@@ -16,7 +16,6 @@ import {
   SECONDS_RULE,
   SIGNAL_RULE,
   TEXT_RULE,
-  warnOnce,
 } from '../client/arguments.ts';
 import { diagnoseAbort, runInScope } from '../client/calls.ts';
 import { checkUnused } from '../client/unused-arguments.ts';
@@ -116,12 +115,11 @@ async function callLock(
   checkUnused(operation, 4, args);
   checkClient(client);
   checkOptions(options, WAIT_OPTION_RULES);
-  // Released versions accept any fourth argument. Even `undefined` gets a warning: it may be a misspelled method.
-  if (args.length > 3 && typeof work !== 'function')
-    warnOnce(
-      `${operation} ignores argument 4`,
-      () => `(${describeType(work)}): work must be a function. Without one, the lock is held until you call release()`,
-    );
+  // Even `undefined` may be a misspelled method, whose work would be skipped while the lock stays held.
+  if (args.length > 3 && typeof work !== 'function') {
+    const remedy = 'Pass a function, or omit the argument and call release() yourself.';
+    throw new RaftkvError('REQUEST_INVALID', `work must be a function, not ${describeType(work)}`, remedy);
+  }
   const { ttlSeconds, value, signal } = options;
   const held = await runInScope(operation, key, clientPrefixOf(client), (scope) => {
     const taking = take(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace });

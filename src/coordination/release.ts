@@ -4,7 +4,6 @@
  */
 import type { Client } from '../client/api.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { checkUnused } from '../client/unused-arguments.ts';
 import { createErrorReporter } from '../client/wrappers.ts';
 import { attributeError } from './call-errors.ts';
 
@@ -17,7 +16,6 @@ const RELEASE_REMEDY = 'Only the release failed, so do not repeat the work. The 
 
 export function releaseMethods(client: Client, key: string, deleteItem: () => Promise<void>): Releasable {
   function release(): Promise<void> {
-    checkUnused('held.release', 'listener', arguments);
     return deleteItem().catch((error: unknown) => {
       throw attributeError(error, 'release', key, RELEASE_REMEDY);
     });

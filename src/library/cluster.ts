@@ -15,7 +15,6 @@ import { removeTree } from '../base/busy-files.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { makeTemporaryDirectory } from '../base/temporary-files.ts';
 import type { RaftkvClient } from '../client/api.ts';
-import { warnOnce } from '../client/arguments.ts';
 import { connect } from '../client/main.ts';
 import { checkMethods, type Signatures } from '../client/unused-arguments.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
@@ -32,15 +31,14 @@ const HOST = '127.0.0.1';
 /** The minimum segment size. A node preallocates part of a segment at startup, so this shortens the start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 
-const SIGNATURES: Signatures<LocalCluster> = {
-  connect: 1,
-  leader: 0,
+const SIGNATURES: Signatures<Omit<LocalCluster, 'close'>> = {
+  connect: { count: 1, isSync: true },
+  leader: 'listener',
   kill: 1,
   pause: 1,
   resume: 1,
   restart: 1,
-  log: 0,
-  close: 'listener',
+  log: { count: 0, isSync: true },
 };
 
 /** @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
@@ -50,7 +48,11 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   if (['authFile', 'tls'].some((name) => Reflect.get(settings, name) !== undefined))
     throw new RaftkvError('CONFIG_INVALID', 'a test cluster has neither passwords nor TLS', 'Use startNode for those.');
   if (Reflect.get(settings, 'nodes') !== undefined)
-    warnOnce('startCluster ignores settings.nodes:', () => 'it chooses the addresses itself');
+    throw new RaftkvError(
+      'CONFIG_INVALID',
+      'a test cluster chooses its own addresses',
+      'Remove settings.nodes, or use startNode.',
+    );
   const folder = makeTemporaryDirectory('raftkv-');
   const removeFolder = () => removeTree(folder);
   const block = await reservePorts(count * PORTS_PER_NODE).catch((error: unknown) => {
@@ -96,7 +98,11 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
       configFile,
       connect(options = {}) {
         if (Object(options).nodes !== undefined)
-          warnOnce('cluster.connect ignores nodes:', () => 'use connect to choose the nodes');
+          throw new RaftkvError(
+            'CONFIG_INVALID',
+            'cluster.connect uses all nodes',
+            'To choose the nodes, import connect from raftkv.',
+          );
         const client = connect({ ...options, nodes: addresses });
         clients.add(client);
         return client;

@@ -6,7 +6,6 @@ import { createDeferred, pause } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { isError, RaftkvError } from '../base/errors.ts';
 import { silentLogger } from '../base/logger.ts';
-import { checkMethods } from '../client/unused-arguments.ts';
 import { loadConfig, nodeDirectory, validateConfigObject } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
@@ -75,7 +74,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
   if (failure !== null) await abandon(node);
   if (failure !== null) throw failure;
   if (isRemoved) void close();
-  const localNode: LocalNode = {
+  return {
     id,
     get leader() {
       return leader === 0 ? null : leader;
@@ -85,7 +84,6 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
     close,
     [Symbol.asyncDispose]: close,
   };
-  return checkMethods('node', { close: 'listener' }, localNode);
 }
 
 function readConfig(config: NodeOptions['config']) {

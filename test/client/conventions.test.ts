@@ -54,12 +54,6 @@ describe('the client, as Node.js code expects', () => {
     node.answer('mg b', 'EN\r\nEN');
     expect(await Promise.all(later)).toEqual([null, null]);
   });
-
-  it('warns about a password without a user, without quoting it', async () => {
-    const warnings = captureWarnings();
-    expect(await open((await serveStore()).port, { password: 's3cret' }).get('a')).toBeNull();
-    expect(warnings).toEqual([[expect.not.stringContaining('s3cret'), { code: 'RAFTKV_PASSWORD_WITHOUT_USER' }]]);
-  });
 });
 
 describe('credentials from a function', () => {

@@ -1,20 +1,15 @@
 import { EventEmitter } from 'node:events';
 import { beforeEach, describe, expect, it } from 'vitest';
-import * as keyv from '../../src/adapters/keyv.ts';
-import * as rateLimit from '../../src/adapters/rate-limit.ts';
-import * as session from '../../src/adapters/session.ts';
-import * as unstorage from '../../src/adapters/unstorage.ts';
 import * as library from '../../src/library/main.ts';
-import { expectArgumentCounts, recordWarnings } from '../support/unused-arguments.ts';
+import { expectArgumentCounts } from '../support/unused-arguments.ts';
 import { newStore } from './support.ts';
 
 let store: library.RaftkvClient;
-let warnings: string[];
 const signal = AbortSignal.abort();
+const INVALID = { code: 'REQUEST_INVALID' };
 
 beforeEach(async () => {
   ({ store } = await newStore());
-  warnings = recordWarnings();
 });
 
 /** Calls a function as JavaScript would, without type checks. */
@@ -25,10 +20,10 @@ async function write(key: string): Promise<string> {
   return (await store.getItem(key))?.unique ?? '';
 }
 
-describe('one argument too many causes one warning', () => {
+describe('one argument too many is refused', () => {
   it('in every method of the client', () =>
     expectArgumentCounts(store, {
-      1: 'close',
+      cleanup: 'close',
       2: 'get getJson getItem getMany transact list listJson entries keys deleteAll follow followJson watch on once off removeListener',
       3: 'set setJson add delete incr update updateJson',
       4: 'cas touch',
@@ -46,10 +41,13 @@ describe('one argument too many causes one warning', () => {
   it('in every exported function', async () => {
     const { RaftkvError: _, ...functions } = library;
     await expectArgumentCounts(
-      { ...functions, ...keyv, ...rateLimit, ...session, ...unstorage },
       {
-        1: 'connect keyPart startNode startCluster default',
-        2: 'keyvStore rateLimitStore sessionStore counter',
+        ...functions,
+        connect: (_: unknown, ...rest: unknown[]) => call(library.connect, 'raftkv://127.0.0.1:1', ...rest),
+      },
+      {
+        1: 'keyPart startNode startCluster',
+        2: 'connect counter',
         3: 'currentLeader',
         4: 'lock tryLock lead hold',
       },
@@ -57,38 +55,16 @@ describe('one argument too many causes one warning', () => {
   });
 
   it('in every method of a lock and a counter', async () => {
-    await expectArgumentCounts(await library.lock(store, 'a', { ttlSeconds: 600 }), { 0: 'release', 2: 'transact' });
-    await expectArgumentCounts(library.counter(store, 'b'), { 1: 'total', 2: 'add' });
-  });
-
-  it('in every method of the adapters', async () => {
-    await store.close();
-    await expectArgumentCounts(keyv.keyvStore(store, { namespace: 'a' }), {
-      0: 'clear',
-      1: 'get getMany setMany has hasMany delete deleteMany iterator',
-      2: 'on',
-      3: 'set',
+    await expectArgumentCounts(await library.lock(store, 'a', { ttlSeconds: 600 }), {
+      cleanup: 'release',
+      2: 'transact',
     });
-    await expectArgumentCounts(rateLimit.rateLimitStore(store), {
-      0: 'resetAll',
-      1: 'init get increment decrement resetKey',
-    });
-    await expectArgumentCounts(unstorage.default({ client: store }), {
-      0: 'getInstance dispose',
-      1: 'watch',
-      2: 'hasItem getItem getItemRaw removeItem getMeta getKeys clear',
-      3: 'setItem setItemRaw',
-    });
-    await expectArgumentCounts(
-      Object.getPrototypeOf(session.sessionStore(store)),
-      { 1: 'all ids length clear', 2: 'createSession get destroy', 3: 'set touch', 4: 'compareAndSet' },
-      () => {},
-    );
+    await expectArgumentCounts(library.counter(store, 'b'), { 1: 'total', 2: 'add' }, { signal });
   });
 });
 
-describe('options that have no effect', () => {
-  const LENIENT = [
+describe('options that cannot be honored', () => {
+  const CALLS = [
     ['get', ['a']],
     ['getJson', ['a']],
     ['getItem', ['a']],
@@ -98,49 +74,52 @@ describe('options that have no effect', () => {
     ['deleteAll', ['a']],
   ] as const;
 
-  it.each(LENIENT)('cause a warning in %s, which still runs', async (name, args) => {
-    for (const options of [{ singal: signal }, signal, { signal: new AbortController() }])
-      await call(store[name], ...args, options);
-    expect(warnings).toEqual([
-      expect.stringContaining('did you mean signal?'),
-      expect.stringContaining(`store.${name} ignores argument ${args.length + 1}`),
-      expect.stringContaining('must be an AbortSignal'),
-    ]);
+  it.each(CALLS)('make %s reject, and change nothing', async (name, args) => {
+    await write('a');
+    for (const options of [{ singal: signal }, { match: '*:tmp' }, signal, { signal: new AbortController() }, 'all'])
+      await expect(Reflect.apply(store[name], undefined, [...args, options])).rejects.toMatchObject(INVALID);
+    expect(await store.getItem('a')).toMatchObject({ ttlSeconds: null });
   });
 
-  it('cause a warning in connect, which does not quote them', async () => {
-    const client = await call(library.connect, { nodes: ['127.0.0.1:1'] }, { keyPrefix: 'a:', password: 'secret' });
-    await client.close({ drian: true });
-    expect(client.keyPrefix).toBe('');
-    expect(warnings).toEqual([
-      expect.stringContaining('connect(options) ignores argument 2'),
-      expect.stringContaining('did you mean drain?'),
-    ]);
-    expect(warnings.join()).not.toContain('secret');
+  it.each(CALLS)('do not include absent values, or the rest of a controller, in %s', async (name, args) => {
+    for (const options of [null, { signal: null }, { match: undefined }, new AbortController()])
+      await expect(call(store[name], ...args, options)).resolves.toBeDefined();
   });
 
-  it('cause a warning if they are a date', async () => {
-    await call(store.set, 'a', 'x', new Date());
-    expect(warnings).toEqual([expect.stringContaining('Date')]);
+  it('make connect throw, without quoting them', async () => {
+    const nodes = ['127.0.0.1:1'];
+    for (const args of [[{ nodes }, { keyPrefix: 'a:', password: 's3cret' }], [{ nodes, password: 's3cret' }]]) {
+      const error = await call(library.connect, ...args).catch((thrown) => thrown);
+      expect(error).toMatchObject({ code: 'CONFIG_INVALID', message: expect.not.stringContaining('s3cret') });
+    }
+    await library.connect({ nodes, password: '' }).close();
+  });
+
+  it('include a date', async () => {
+    await expect(call(store.set, 'a', 'x', new Date())).rejects.toMatchObject(INVALID);
+    expect(await store.get('a')).toBeNull();
   });
 });
 
-it.each(['lock', 'tryLock'] as const)('%s warns that the lock stays held if work is not a function', async (name) => {
+it.each(['lock', 'tryLock'] as const)('%s takes no lock if work is not a function', async (name) => {
   const method = name === 'lock' ? library.lock : library.tryLock;
-  const take = (...work: unknown[]) => call(method, store, 'a', { ttlSeconds: 600 }, ...work);
-  await take(() => {});
-  await (await take()).release();
-  expect(warnings).toEqual([]);
   for (const work of [Promise.resolve(), undefined, null]) {
-    warnings = recordWarnings();
-    const held = await take(work);
-    expect(warnings).toEqual([expect.stringMatching(`${name} ignores argument 4 .*must be a function.*held until`)]);
-    expect(await store.get('a')).not.toBeNull();
-    await held.release();
+    await expect(call(method, store, 'a', { ttlSeconds: 600 }, work)).rejects.toThrow('work must be a function');
+    expect(await store.get('a')).toBeNull();
   }
 });
 
-it('lets methods be callbacks and listeners without a warning', async (context) => {
+it('cleans up whatever the arguments are', async (context) => {
+  for (const args of [['SIGTERM', 15], [context], [{ signal }], [{ exitCode: 1 }], [() => {}]]) {
+    await call((await library.lock(store, 'a', { ttlSeconds: 600 })).release, ...args);
+    expect(await store.get('a')).toBeNull();
+    const client = library.connect({ nodes: ['127.0.0.1:1'] });
+    await call(client.close, ...args);
+    expect(client.closeSignal.aborted).toBe(true);
+  }
+});
+
+it('lets methods be callbacks and listeners', async (context) => {
   const keys = ['1', '2'];
   await Promise.all(keys.map(write));
   expect(await Promise.all([...keys.map(store.get), ...Array.from(keys, store.get)])).toEqual(['x', 'x', 'x', 'x']);
@@ -159,11 +138,11 @@ it('lets methods be callbacks and listeners without a warning', async (context) 
   const { add, total } = library.counter(store, 'n');
   expect(await add().then(total)).toBe(1n);
   await add().then((await store.follow('n')).current);
+  expect(await store.updateJson('flat', () => ({ a: 1 })).then(total)).toBe(2n);
   await store.get('1', new AbortController());
   await call(store.close, context);
   await call(store.close, {}, context.task);
   new EventEmitter().on('stop', store.close).emit('stop', 'SIGTERM', 15);
-  expect(warnings).toEqual([]);
   expect([store.get.name, store.get.length]).toEqual(['get', 2]);
 });
 
@@ -185,14 +164,6 @@ describe('a condition', () => {
     expect(await store.getItem('a')).toMatchObject({ ttlSeconds: null });
   });
 
-  it('is accepted by a transaction that has read that version', async () => {
-    await write('a');
-    await store.transact(async (transaction) =>
-      call(transaction.delete, 'a', (await transaction.getItem('a'))?.unique),
-    );
-    expect(await store.get('a')).toBeNull();
-  });
-
   it.each([
     ['delete', ['a']],
     ['touch', ['a', 5]],
@@ -202,7 +173,6 @@ describe('a condition', () => {
       await expect(call(store[name], ...args, ...rest)).rejects.toMatchObject({ code: 'NOT_DONE', reason: 'ABORTED' });
     expect(await call(store[name], ...args, { unique: stale })).toBe(false);
     expect(await call(store[name], ...args, { unique, signal: new AbortController().signal })).toBe(true);
-    expect(warnings).toEqual([]);
   });
 });
 

@@ -4,7 +4,6 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { counter, currentLeader, hold, lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
-import { recordWarnings } from '../support/unused-arguments.ts';
 import { awaitWaiters } from './support.ts';
 
 const TTL = { ttlSeconds: 600 };
@@ -72,12 +71,11 @@ it.each(['a client', 'a wrapper'])('a signal aborts counters and currentLeader t
   expect(await total()).toBe(4n);
 });
 
-it('a counter warns that it ignores a TTL', async () => {
+it('a counter refuses a TTL', async () => {
   const { store } = await newStore();
-  const warnings = recordWarnings();
-  await counter(store, 'visits').add(1, { signal: new AbortController().signal, ...TTL });
-  expect(warnings).toEqual([expect.stringContaining('ttlSeconds')]);
-  expect(await store.getItem('visits')).toMatchObject({ ttlSeconds: null });
+  const adding = counter(store, 'visits').add(1, { signal: new AbortController().signal, ...TTL });
+  await expect(adding).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  expect(await store.get('visits')).toBeNull();
 });
 
 it('an aborted hold leaves no item', async () => {

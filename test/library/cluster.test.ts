@@ -8,7 +8,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { connect, RaftkvError, startCluster } from '../../src/library/main.ts';
 import { until } from '../support/cluster.ts';
 import { TMPDIR_VARIABLE } from '../support/platform.ts';
-import { expectArgumentCounts, recordWarnings } from '../support/unused-arguments.ts';
+import { expectArgumentCounts } from '../support/unused-arguments.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -136,11 +136,10 @@ it('does not restart a node while the cluster is closing', async () => {
   await Promise.all([expect(cluster.restart(1)).rejects.toThrow('the cluster is closed'), cluster.close()]);
 });
 
-it('warns about the arguments that it ignores', { tags: 'long' }, async () => {
-  const warnings = recordWarnings();
-  const cluster = await startCluster({ nodes: 1, settings: { nodes: [] } as never });
+it('refuses the arguments that it cannot honor', { tags: 'long' }, async () => {
+  await expect(startCluster({ nodes: 1, settings: { nodes: [] } as never })).rejects.toThrow('its own addresses');
+  const cluster = await startCluster({ nodes: 1 });
   onTestFinished(cluster.close);
-  cluster.connect({ nodes: [] } as never);
-  expect(warnings).toEqual([expect.stringContaining('settings.nodes'), expect.stringContaining('cluster.connect')]);
-  await expectArgumentCounts(cluster, { 0: 'leader log close', 1: 'connect kill pause resume restart' });
+  expect(() => cluster.connect({ nodes: [] } as never)).toThrow('uses all nodes');
+  await expectArgumentCounts(cluster, { cleanup: 'close', 0: 'leader log', 1: 'connect kill pause resume restart' });
 });

@@ -12,7 +12,6 @@ import { embedNode } from '../../src/library/node.ts';
 import { reservePorts } from '../../src/library/ports.ts';
 import type { NodeContext, RunNode } from '../../src/node/types.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { expectArgumentCounts } from '../support/unused-arguments.ts';
 
 /** A single-node configuration with a short election timeout. Its data directory is removed after the test. */
 async function newConfig(): Promise<ClusterConfig & { readonly dataDir: string }> {
@@ -54,8 +53,11 @@ describe('an embedded node', () => {
     await again.close();
   });
 
-  it('warns about the arguments that it ignores', async () =>
-    expectArgumentCounts(await startNode({ id: 1, config: await newConfig() }), { 0: 'close' }));
+  it('closes as a signal handler', async () => {
+    const node = await startNode({ id: 1, config: await newConfig() });
+    await Reflect.apply(node.close, undefined, ['SIGTERM', 15]);
+    await expect(node.ended).resolves.toBeUndefined();
+  });
 
   it('accepts a transaction as the first request of a new cluster', { tags: 'long' }, async () => {
     const config = await newConfig();
