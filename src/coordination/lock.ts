@@ -89,6 +89,28 @@ export function earliestExpiryMsOf(lock: Lock): number {
   return Reflect.get(lock, EARLIEST_EXPIRY)();
 }
 
+/** Settles as `work` does, unless it returns after the lock was lost. @throws RaftkvError LOCK_LOST */
+export async function runThenRelease<Result>(
+  held: FencedLock,
+  work: (held: FencedLock) => Result | PromiseLike<Result>,
+  clock: Clock,
+): Promise<Result> {
+  let result: Result;
+  let wasKnownLost: boolean;
+  try {
+    result = await work(held);
+    wasKnownLost = held.signal.aborted;
+  } finally {
+    await held[Symbol.asyncDispose]();
+  }
+  // Only the release notices a recent deletion. But if it was slow, the item may have expired after `work` returned.
+  const isFoundLost = held.signal.aborted && clock.monotonicMs() < earliestExpiryMsOf(held);
+  if (!wasKnownLost && !isFoundLost) return result;
+  const { message, cause }: RaftkvError = held.signal.reason;
+  const remedy = 'The function has finished, but may have overlapped with another holder. Check its effects.';
+  throw new RaftkvError('LOCK_LOST', message, remedy, cause);
+}
+
 /** `taken` if someone else holds the lock. `expired` if the attempt took too long, for example during an outage. */
 type Attempt = LockLease | 'taken' | 'expired';
 

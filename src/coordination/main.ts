@@ -32,11 +32,11 @@ import {
   type Lock,
   type LockOptions,
   type LockRequest,
+  runThenRelease,
   takeLock,
   type WaitOptions,
 } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
-import { runThenRelease } from './release.ts';
 
 export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
 
@@ -81,9 +81,10 @@ export function tryLock(...args: LockArguments): Promise<unknown> {
 }
 
 /**
- * Waits for the lock `key`, calls `work`, and releases the lock. Settles as `work` does, even if the lock is lost
- * meanwhile, which aborts `held.signal`, or cannot be released, in which case it expires.
- * @throws what `work` throws. Before it is called: RaftkvError as `Client` does, or the reason of `signal`
+ * Waits for the lock `key`, calls `work`, and releases the lock. Settles as `work` does, even if the lock cannot be
+ * released, in which case it expires. Losing the lock aborts `held.signal`, but does not interrupt `work`.
+ * @throws what `work` throws; RaftkvError LOCK_LOST if it returns after the lock was lost. Before it is called:
+ * RaftkvError as `Client` does, or the reason of `signal`
  */
 export function lock<Store extends Client, Result>(
   client: Store,
@@ -125,7 +126,7 @@ async function callLock(
     const taking = take(contextOf(client), key, { ttlSeconds, value, signal, trace: scope?.trace });
     return diagnoseAbort(attributeErrors(operation, key, taking, signal), scope, signal, () => findOutageOf(client));
   });
-  return held !== null && typeof work === 'function' ? runThenRelease(held, work) : held;
+  return held !== null && typeof work === 'function' ? runThenRelease(held, work, contextOf(client).clock) : held;
 }
 
 /**

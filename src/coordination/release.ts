@@ -25,15 +25,3 @@ export function releaseMethods(client: Client, key: string, deleteItem: () => Pr
   };
   return { release, [Symbol.asyncDispose]: () => release().catch(report) };
 }
-
-/** Settles as `work` does. */
-export async function runThenRelease<Held extends Releasable, Result>(
-  held: Held,
-  work: (held: Held) => Result | PromiseLike<Result>,
-): Promise<Result> {
-  try {
-    return await work(held);
-  } finally {
-    await held[Symbol.asyncDispose]();
-  }
-}

@@ -1,8 +1,10 @@
 /** The arguments, results, errors and warnings of the coordination functions. */
 
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { once } from 'node:events';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { counter, currentLeader, hold, lock, tryLock } from '../../src/coordination/main.ts';
+import type { Client } from '../../src/client/api.ts';
+import { counter, currentLeader, hold, type Lock, lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { awaitWaiters } from './support.ts';
 
@@ -15,6 +17,43 @@ it('tryLock calls its function only if the lock is free', async () => {
   expect(work).not.toHaveBeenCalled();
   expect(await tryLock(store, 'job', { ...TTL, value: 'ada' }, work)).toBe('ada');
   expect(await store.get('job')).toBeNull();
+});
+
+describe.each(['lock', 'tryLock'] as const)('%s with a function', (name) => {
+  const run = (client: Client, work: (held: Lock) => unknown) =>
+    name === 'lock' ? lock(client, 'job', TTL, work) : tryLock(client, 'job', TTL, work);
+
+  it('rejects if another client has taken the lock meanwhile, and leaves that lock alone', async () => {
+    const { store, newClient } = await newStore();
+    const takeOver = async () => {
+      await store.delete('job');
+      await tryLock(newClient(), 'job', { ...TTL, value: 'other' });
+    };
+    await expect(run(store, takeOver)).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    expect(await currentLeader(store, 'job')).toBe('other');
+  });
+
+  it('rejects if the function returns because of the signal', async () => {
+    const { store } = await newStore();
+    const running = run(store, ({ signal }) => Promise.all([once(signal, 'abort'), store.delete('job')]));
+    await expect(running).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it("prefers the function's own error to the loss", async () => {
+    const { store } = await newStore();
+    const own = new Error('the work failed');
+    await expect(run(store, () => store.delete('job').then(() => Promise.reject(own)))).rejects.toBe(own);
+  });
+
+  it('resolves if the function has released the lock, even if another client has taken it since', async () => {
+    const { store, newClient } = await newStore();
+    const releaseEarly = async (held: Lock) => {
+      await held.release();
+      await lock(newClient(), 'job', TTL);
+      return 'done';
+    };
+    expect(await run(store, releaseEarly)).toBe('done');
+  });
 });
 
 it('a failed automatic release is an error event', async () => {

@@ -207,7 +207,7 @@ const lockScripts: Scripts = {
     await releasing;
   },
 
-  async 'work keeps its outcome if its lock is lost or cannot be released'(s) {
+  async 'a lost lock replaces the result of work, and a failed release does not'(s) {
     const store = s.connect({ timeoutMs: 300 });
     const error = s.random.pick([null, new OwnError('the work failed')]);
     const faults = { none() {}, loss: () => s.other.delete('loss'), outage: () => s.disconnect(ALL_NODES) };
@@ -218,11 +218,26 @@ const lockScripts: Scripts = {
         await Promise.all([cause(), s.sleep(10)]);
         if (error !== null) throw error;
       });
-      await s.ends(`the call with the fault "${key}"`, call, error ?? 'done', 300 + 2 * SETTLE_MS);
+      const outcome = error ?? (key === 'loss' ? 'LOCK_LOST' : 'done');
+      await s.ends(`the call with the fault "${key}"`, call, outcome, 300 + 2 * SETTLE_MS);
       s.equal('the signal', signal?.aborted, key === 'loss');
       s.equal('the holder', await currentLeader(s.other, key), key === 'outage' ? '' : null);
     }
     await s.ends('the wait for the expiry', lock(s.other, 'outage', LONG), 'done', 1_500);
+  },
+
+  async 'a lock that expires during its release was not lost'(s) {
+    const store = await s.warmUp();
+    const delayed = {
+      ...store,
+      delete: (key: string, unique?: string) => s.sleep(2_500).then(() => store.delete(key, unique)),
+    };
+    await s.ends(
+      'the call',
+      lock(delayed, 'a', SHORT, () => {}),
+      'done',
+      2_500 + 4 * SETTLE_MS,
+    );
   },
 
   async 'an overloaded lock keeps serving callers that limit their wait'(s) {
