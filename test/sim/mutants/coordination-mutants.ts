@@ -226,7 +226,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'scoped-lock-not-released',
     fault: 'keeps a lock after its function has ended',
-    file: 'coordination/release.ts',
+    file: 'coordination/lock.ts',
     find: 'await held[Symbol.asyncDispose]();',
     replace: '',
     applications: true,
