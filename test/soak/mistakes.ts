@@ -20,7 +20,7 @@ export async function undoMistakes(soak: Soak): Promise<string> {
 async function revert({ deployment }: Soak, user: string, prefix: string, mistake: () => Promise<unknown>) {
   const since = new Date(Date.now() - UNDO_MARGIN_MS).toISOString();
   await mistake();
-  await deployment.raftkv(['undo', '--user', user, '--prefix', prefix, '--since', since, '--strict', '--apply']);
+  await deployment.raftkv(['undo', '--user', user, '--prefix', prefix, '--since', since, '--apply']);
 }
 
 async function undoInCatalog(soak: Soak): Promise<number> {

@@ -35,7 +35,7 @@ export async function changesCommand(
   options: ChangesOptions,
   command: Command,
 ): Promise<void> {
-  checkSelectors({ ...options, key }, 'warn');
+  checkSelectors({ ...options, key });
   const source = historyOptionsOf(options, command);
   // A blocked process could not handle SIGTERM, for which it removes its temporary files.
   writeOutputInBackground();

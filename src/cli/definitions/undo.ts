@@ -1,3 +1,4 @@
+import { Option } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { listParser } from '../terminal/options.ts';
 import { SELECTION_NOTES, withSelectionOptions } from './history-options.ts';
@@ -11,7 +12,7 @@ export function addUndoCommand(program: Command): void {
     )
     .option('--change <id>', 'select this change, as listed by `raftkv changes`; can be repeated', listParser(String))
     .option('--apply', 'perform the undo instead of previewing it', false)
-    .option('--strict', 'refuse to write outside --prefix, and exit with 1 if conflicts leave anything undone', false)
+    .addOption(new Option('--strict').default(false).hideHelp())
     .option('--force', 'also restore items that have been written again since', false)
     .option(
       '--split-transactions',
@@ -21,13 +22,13 @@ export function addUndoCommand(program: Command): void {
     .option('--json', 'print the output as JSON, including every key', false)
     .examples(`
   $ raftkv undo --change 5512.0                    preview
-  $ raftkv undo --change 5512.0 --strict --apply
+  $ raftkv undo --change 5512.0 --apply
   $ raftkv undo --user deploy --prefix config: --since 14:02 --until 14:05
 
 --apply prints a command that repeats exactly the same selection, and one that reverts the undo.
-A transaction is undone as a whole, even outside --prefix. In a terminal, --apply asks before it writes there.
-Otherwise, it does not ask.
-Exits with 1 if --apply was refused or interrupted, or had to skip items. Conflicts count only with --strict.
+A transaction is undone as a whole. If that would write outside --prefix, --apply asks in a terminal, and is
+refused elsewhere.
+Exits with 1 if the undo was refused or interrupted, or if --apply left items alone because of conflicts or limits.
 ${SELECTION_NOTES}`)
     .action(lazyAction(async () => (await import('../commands/undo/undo.ts')).undoCommand));
 }

@@ -2,7 +2,7 @@ import { previewValue } from '../../base/errors.ts';
 import { indexOfChange } from '../../replay/change-tracer.ts';
 import type { Selection } from '../../replay/changes.ts';
 import { formatTime, type TimeOption } from '../../replay/times.ts';
-import { printError, UsageError } from '../terminal/output.ts';
+import { UsageError } from '../terminal/output.ts';
 import { type ClockSkew, resolveTime } from './clocks.ts';
 import { formatKey, formatUser } from './format.ts';
 
@@ -38,29 +38,26 @@ export function selectionOf(options: SelectionOptions, skew: ClockSkew, key?: st
 
 /**
  * Checks what can be checked before the history is opened.
- * @param response what to do about an empty selector, which usually comes from an unset shell variable
  * @throws UsageError
  */
-export function checkSelectors(
-  { change: ids, prefix, user, key }: SelectionOptions & { readonly key?: string | undefined },
-  response: 'warn' | 'reject',
-): void {
+export function checkSelectors({
+  change: ids,
+  prefix,
+  user,
+  key,
+}: SelectionOptions & { readonly key?: string | undefined }): void {
   const invalidId = ids?.find((id) => indexOfChange(id) === null);
   if (invalidId !== undefined)
     throw new UsageError(
       `--change: ${previewValue(invalidId)} is not a change id, such as 5512.0; see \`raftkv changes\``,
     );
   if (key !== undefined && prefix !== undefined) throw new UsageError('specify either a key or --prefix, not both');
-  const problems = [
-    ...(prefix === '' ? ['--prefix is empty, which matches every key'] : []),
-    ...(user === '' ? ['--user is empty, which matches no user'] : []),
-    ...(key === '' ? ['the key is empty, which matches no item'] : []),
-  ];
-  for (const problem of problems) {
-    if (response === 'reject')
-      throw new UsageError(`${problem}; give it a value, or leave it out. Nothing was changed`);
-    printError(`Warning: ${problem}. Is a shell variable unset?`);
-  }
+  if (user === '') throw emptySelectorError('--user is empty, which matches no user');
+  if (key === '') throw emptySelectorError('the key is empty, which matches no item');
+}
+
+export function emptySelectorError(problem: string): UsageError {
+  return new UsageError(`${problem}; give it a value, or leave it out. Is a shell variable unset?`);
 }
 
 /** Encodes text as UTF-8, with one character per byte. */

@@ -17,9 +17,8 @@ export interface PlanningOptions extends SelectionOptions, ArchiveOptions {
 /**
  * Returns the command that applies the plan's selection, or null if that is empty. The user's own command would not
  * do: `--since 10m` moves with the clock, and an open end picks up new writes.
- * @param strict false only if `--strict` would refuse the plan that the user wants
  */
-export function rerunCommand(options: PlanningOptions, { span, present }: Plan, strict: boolean): string | null {
+export function rerunCommand(options: PlanningOptions, { span, present }: Plan): string | null {
   if (span === null) return null;
   return formatCommand(options, {
     change: options.change,
@@ -33,7 +32,6 @@ export function rerunCommand(options: PlanningOptions, { span, present }: Plan, 
     ...(isSelectedByIdsAlone(options) && { since: undefined, until: undefined, 'last-entry': undefined }),
     force: options.force,
     'split-transactions': options.splitTransactions,
-    strict,
   });
 }
 
@@ -55,7 +53,7 @@ export function revertCommand(
   if (sessions.size === 0 || sessions.has(null)) return null;
   // With --since, a history that has lost the first writes is an error, instead of a partial revert.
   const since = sinceMs === undefined ? undefined : formatTime(sinceMs);
-  return formatCommand(source, { session: [...sessions].filter((id) => id !== null), since, strict: true });
+  return formatCommand(source, { session: [...sessions].filter((id) => id !== null), since });
 }
 
 /** The protocol names a session CLUSTER-ID, and the log records the id. An empty name means that there is no session. */

@@ -21,7 +21,7 @@ export interface UndoReport {
   readonly isAtomic: boolean;
   /** Whether the plan must not be applied, because it writes outside `--prefix`. */
   readonly isRefused: boolean;
-  /** Null if no change is selected. */
+  /** Null if no change is selected, or if the plan is refused. */
   readonly rerunCommand: string | null;
   /** Null if nothing was sent, or if the writes cannot be told from those of other clients. */
   readonly revertCommand: string | null;

@@ -12,7 +12,7 @@ import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
-import { checkSelectors, describeSelection, selectionOf } from '../../history/selection.ts';
+import { checkSelectors, describeSelection, emptySelectorError, selectionOf } from '../../history/selection.ts';
 import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
 import {
   describeError,
@@ -37,6 +37,7 @@ import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
 export interface UndoOptions extends PlanningOptions {
   readonly apply: boolean;
+  /** Refuse to write outside `--prefix` even in a terminal, without asking. */
   readonly strict: boolean;
   readonly json: boolean;
 }
@@ -46,7 +47,8 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
   // An empty prefix, as from an unset shell variable, and --until alone would both select the entire history.
   if ((options.change ?? options.session ?? options.since ?? options.user) === undefined && !options.prefix)
     throw new UsageError('select the changes to undo with --change, --since, --user or --prefix; see `raftkv changes`');
-  checkSelectors(options, options.apply ? 'reject' : 'warn');
+  if (options.prefix === '') throw emptySelectorError('--prefix is empty, which matches every key');
+  checkSelectors(options);
   const config = loadClientConfig(options.config);
   const nodes = await loadNodeAccess(config);
   const values = new TemporaryFile();
@@ -93,10 +95,10 @@ interface PlannedUndo {
 async function previewOrApply(undo: PlannedUndo): Promise<number> {
   const { options, selection, plan, itemBytesMax } = undo;
   const outsideCount = writesOutsidePrefix(plan, selection).count;
-  const rerun = rerunCommand(options, plan, options.strict || outsideCount === 0);
   if (!options.json) printData(describePlan(plan, selection));
   if (plan.span === null) printWildcardHint(options.prefix);
   const isRefused = outsideCount > 0 && !(await mayWriteOutsidePrefix(options, outsideCount));
+  const rerun = isRefused ? null : rerunCommand(options, plan);
   const shouldApply = options.apply && !isRefused;
   if (shouldApply && plan.groups.length > 0) {
     const note = `To repeat this undo without selecting newer writes, run:\n  ${rerun}`;
@@ -120,16 +122,14 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
   if (result.failure !== null) printError(result.failure);
   const isComplete = result.failure === null && result.outcomes.size === plan.groups.length;
   const hasConflicts = plan.conflicts.length > 0 || [...result.outcomes.values()].includes('changed');
-  if (options.strict && hasConflicts)
-    printError('raftkv: the undo is incomplete, because other writes conflict with it');
-  return isComplete && plan.skipped.length === 0 && !(options.strict && hasConflicts) ? EXIT_OK : EXIT_FAILURE;
+  if (hasConflicts) printError('raftkv: the undo is incomplete, because other writes conflict with it');
+  return isComplete && plan.skipped.length === 0 && !hasConflicts ? EXIT_OK : EXIT_FAILURE;
 }
 
-/** A script cannot be asked, and gets only the warning in the overview unless it passes `--strict`. */
+/** Only a user at a terminal can agree. Their preview goes ahead, because the command that it prints will ask. */
 async function mayWriteOutsidePrefix({ strict, apply }: UndoOptions, count: number): Promise<boolean> {
-  if (strict) return false;
-  if (!apply || !canPrompt()) return true;
-  return confirm(`Also change ${formatCountWithNoun(count, 'item')} outside --prefix?`);
+  if (strict || !canPrompt()) return false;
+  return !apply || confirm(`Also change ${formatCountWithNoun(count, 'item')} outside --prefix?`);
 }
 
 function outsidePrefixError(count: number): RaftkvError {
@@ -137,7 +137,8 @@ function outsidePrefixError(count: number): RaftkvError {
     'REQUEST_REFUSED',
     `this undo would change ${formatCountWithNoun(count, 'item')} outside --prefix; nothing was changed`,
     'Select only the mistake, with --user or --change. To undo only the part of each transaction that is inside the ' +
-      'prefix, add --split-transactions. To undo the whole transactions, omit --strict, and confirm if asked.',
+      'prefix, add --split-transactions. To undo the whole transactions, replace --prefix with --change and the ids ' +
+      'that `raftkv changes` lists for the same selection.',
   );
 }
 

@@ -37,8 +37,10 @@ async function changes(...args: string[]) {
 
 async function undo(...args: string[]) {
   const { code, stdout, stderr } = await cluster.command('undo', '--json', ...args);
-  expect(code, stderr).toBe(0);
-  return JSON.parse(stdout);
+  expect(stdout, stderr).not.toBe('');
+  const report = JSON.parse(stdout);
+  expect(code, stderr).toBe(report.applied && report.counts.conflict > 0 ? 1 : 0);
+  return report;
 }
 
 const base64 = (key: string) => Buffer.from(key, 'latin1').toString('base64');
@@ -240,12 +242,18 @@ describe('a selector that may not mean what it says', () => {
     );
   });
 
-  it('gets only a warning if it is empty and nothing is written', async () => {
+  it('is rejected if it is empty, even if nothing would be written', async () => {
     for (const args of [['changes'], ['changes', '--user'], ['undo', '--prefix']])
       expect(await cluster.command(...args, '', '--since', await moment())).toMatchObject({
-        code: 0,
+        code: 2,
         stderr: expect.stringContaining('is empty'),
       });
+  });
+
+  it('lists the changes to all keys if it is an empty prefix', async () => {
+    const since = await moment();
+    await shop.set('any', '1');
+    expect(await changes('--prefix', '', '--since', since)).toMatchObject([{ key: 'any' }]);
   });
 
   it('is rejected if it is an ambiguous local time, which `changes` never prints', async () => {

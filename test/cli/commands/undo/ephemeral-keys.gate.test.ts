@@ -25,7 +25,7 @@ it('reverts a bad write, and leaves alone the ephemeral keys whose renewals shar
     return new Set(ids).size < ids.length || undefined;
   });
 
-  const { code, stdout } = await cluster.command('undo', ...selection, '--strict', '--apply', '--json');
+  const { code, stdout } = await cluster.command('undo', ...selection, '--apply', '--json');
   expect({ code, keys: JSON.parse(stdout).keys }).toMatchObject({ code: 0, keys: [{ key: 'theme' }] });
   expect(await store.get('theme')).toBe('good');
   await Promise.all(holds.map((held) => held.release()));

@@ -142,12 +142,14 @@ describe.each(['no logins', "the undo's own login"])('next to a client with %s',
       rerunCommand: expect.stringContaining('--split-transactions'),
     });
     expect(JSON.parse((await cluster.command(...args, '--json', '--apply')).stdout)).toMatchObject({
+      applied: false,
       prefixes: [
         { prefix: 'orders:', delete: 1 },
         { prefix: 'stock:', overwrite: 1 },
       ],
       outsidePrefix: 1,
-      revertCommand: expect.stringContaining('--session'),
+      rerunCommand: null,
+      revertCommand: null,
       keys: expect.arrayContaining([{ key: 'orders:1', outcome: 'deleted', outsidePrefix: true }]),
     });
   });

@@ -50,6 +50,7 @@ async function mistakeAfterCheckout() {
   await deploy.set(stock, '0');
   return {
     stock,
+    selection,
     undo: (...args: string[]) => cluster.command('undo', ...selection, ...args),
     state: async () => [await shop.get(stock), await shop.get(order)],
   };
@@ -58,23 +59,41 @@ async function mistakeAfterCheckout() {
 const runPrinted = (command: string) => runCommandInProcess(command.split(' ').slice(1));
 
 describe('an undo that reaches outside --prefix', () => {
-  it('is refused by --strict, until the selection is narrowed', async () => {
+  it('is refused in a script, until the selection is narrowed', async () => {
     const { undo, state } = await mistakeAfterCheckout();
     for (const args of [[], ['--apply'], ['--apply', '--force'], ['--apply', '--json']]) {
-      const { code, stdout, stderr } = await undo('--strict', ...args);
+      const { code, stdout, stderr } = await undo(...args);
       expect([code, stderr]).toEqual([1, expect.stringContaining('1 item outside --prefix; nothing was changed')]);
       expect(stdout).toContain(':order');
-      expect(stdout).not.toMatch(/run:|"applied": true/);
+      expect(stdout).not.toMatch(/raftkv undo|"applied": true/);
     }
     expect(await state()).toEqual(['0', 'paid']);
-    expect(await undo('--strict', '--apply', '--user', 'deploy')).toMatchObject({ code: 0 });
+    expect(await undo('--apply', '--user', 'deploy')).toMatchObject({ code: 0 });
     expect(await state()).toEqual(['4', 'paid']);
   });
 
-  it('goes ahead in a script, also from the command that its preview printed', async () => {
+  it('goes ahead in a script that names the changes instead of the prefix', async () => {
+    const { selection, state } = await mistakeAfterCheckout();
+    const lines = (await cluster.command('changes', ...selection, '--json')).stdout.trim().split('\n');
+    const ids = lines.map((line) => JSON.parse(line).change).join();
+    expect(await cluster.command('undo', '--change', ids, '--apply')).toMatchObject({ code: 0 });
+    expect(await state()).toEqual(['5', null]);
+  });
+
+  it('in a terminal, goes ahead from the command that its preview printed, once confirmed', async () => {
     const { undo, state } = await mistakeAfterCheckout();
+    vi.spyOn(prompt, 'confirm').mockResolvedValue(true);
+    useTerminal({ showsOutput: true });
     expect(await runPrinted(JSON.parse((await undo('--json')).stdout).rerunCommand)).toMatchObject({ code: 0 });
     expect(await state()).toEqual(['5', null]);
+  });
+
+  it('in a terminal, is refused by --strict without a question', async () => {
+    const { undo, state } = await mistakeAfterCheckout();
+    vi.spyOn(prompt, 'confirm').mockResolvedValue(true);
+    useTerminal({ showsOutput: true });
+    expect(await undo('--strict', '--apply')).toMatchObject({ code: 1 });
+    expect(await state()).toEqual(['0', 'paid']);
   });
 
   it.each([
@@ -92,23 +111,24 @@ describe('an undo that reaches outside --prefix', () => {
     expect(await state()).toEqual(expected);
   });
 
-  it('does not ask if the question would go into a file', async () => {
+  it('is refused if the question would go into a file', async () => {
     const { undo, state } = await mistakeAfterCheckout();
-    vi.spyOn(prompt, 'confirm').mockResolvedValue(false);
+    vi.spyOn(prompt, 'confirm').mockResolvedValue(true);
     useTerminal({ showsOutput: false });
-    expect(await undo('--apply')).toMatchObject({ code: 0 });
-    expect(await state()).toEqual(['5', null]);
+    expect(await undo('--apply')).toMatchObject({ code: 1 });
+    expect(await state()).toEqual(['0', 'paid']);
   });
 });
 
 describe('a conflict', () => {
-  it('fails the printed commands, but not a command without --strict', async () => {
+  it('fails the undo and the printed commands, but not a preview', async () => {
     const { stock, undo } = await mistakeAfterCheckout();
     const { rerunCommand, revertCommand } = JSON.parse((await undo('--user', 'deploy', '--apply', '--json')).stdout);
     await shop.set(stock, '3');
     for (const command of [rerunCommand, revertCommand])
       expect(await runPrinted(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('incomplete') });
-    expect(await undo('--user', 'deploy', '--apply')).toMatchObject({ code: 0 });
+    expect(await undo('--user', 'deploy', '--apply')).toMatchObject({ code: 1 });
+    expect(await undo('--user', 'deploy')).toMatchObject({ code: 0 });
   });
 
   it('fails the command that `cli delete --prefix` printed', async () => {
@@ -118,14 +138,14 @@ describe('a conflict', () => {
     expect(await runPrinted(JSON.parse(stdout).undoCommand)).toMatchObject({ code: 1 });
   });
 
-  it('fails --strict if it arises during the undo', async () => {
+  it('fails the undo if it arises meanwhile', async () => {
     const { stock, undo } = await mistakeAfterCheckout();
     const { applyUndo } = applying;
     vi.spyOn(applying, 'applyUndo').mockImplementationOnce(async (...args) => {
       await shop.set(stock, '3');
       return applyUndo(...args);
     });
-    const { code, stdout } = await undo('--user', 'deploy', '--strict', '--apply');
+    const { code, stdout } = await undo('--user', 'deploy', '--apply');
     expect([code, stdout]).toEqual([1, expect.stringContaining('writes during the undo')]);
   });
 });
