@@ -81,36 +81,50 @@ function convertConsul(document: unknown): Dump | null {
     JSON.stringify([partition || '', namespace || '', key].map(toScalar));
   const lastOf = new Map(entries.map((entry) => [idOf(entry), entry]));
   const isReplaced = (entry: Fields) => typeof entry['key'] === 'string' && lastOf.get(idOf(entry)) !== entry;
+  rejectConsulLocks(entries.filter((entry) => !isReplaced(entry)));
   const items = entries.flatMap((entry, i) => {
     const { key, value, flags } = entry;
-    const fields = { key, value: normalizeBase64(value ?? ''), flags: areTooLarge(flags) ? 0 : flags };
+    const fields = { key, value: normalizeBase64(value ?? ''), flags };
     const name = typeof key === 'string' ? key : undefined;
     return isReplaced(entry) ? [] : [{ number: i + 1, key: name, parse: () => parseItem(fields, ['value']) }];
   });
   const warnings = [[isReplaced, 'more than once. The last entry is imported.'] as const, ...CONSUL_WARNINGS].flatMap(
     ([applies, text]) => {
-      const keys = [...new Set(entries.filter(applies).map(({ key }) => String(toScalar(key))))];
-      return keys.length === 0 ? [] : [`the input has ${describeKeys(keys)} ${text}`];
+      const matching = entries.filter(applies);
+      return matching.length === 0 ? [] : [`the input has ${describeConsulKeys(matching)} ${text}`];
     },
   );
   return { items, warnings };
 }
 
+function describeConsulKeys(entries: readonly Fields[]): string {
+  return describeKeys([...new Set(entries.map(({ key }) => String(toScalar(key))))]);
+}
+
+/** An imported lock would have no holder to release it. Only the HTTP API has sessions; an export has just the flags. */
+function rejectConsulLocks(entries: readonly Fields[]): void {
+  const held = entries.filter(({ session }) => Boolean(session));
+  if (held.length > 0)
+    throw dumpError(
+      `has ${describeConsulKeys(held)} with a "Session", whose end would no longer release them`,
+      "To skip such keys, pipe the dump through `jq 'map(select(.Session | not))'`.\n" +
+        "To import them so that they never expire, use `jq 'del(.[].Session)'`.",
+    );
+  const flagged = entries.filter(({ flags }) => typeof flags === 'number' && flags > FLAGS_MAX);
+  if (flagged.length > 0)
+    throw dumpError(
+      `has ${describeConsulKeys(flagged)} whose "flags" exceed 32 bits, as those of Consul's locks and semaphores do`,
+      `To skip such keys, pipe the dump through \`jq 'map(select((.flags // .Flags) <= ${FLAGS_MAX}))'\`.\n` +
+        'To import them with the flags 0, so that they never expire, use ' +
+        `\`jq '(.[] | (.flags, .Flags) | select(. > ${FLAGS_MAX})) = 0'\`.`,
+    );
+}
+
 const CONSUL_WARNINGS: readonly (readonly [applies: (entry: Fields) => boolean, text: string])[] = [
   [
-    ({ flags }) => areTooLarge(flags),
-    'whose "flags" exceed 32 bits, as those of Consul\'s locks and semaphores do.\n' +
-      'They get the flags 0, and are ordinary items that never expire. Delete them if they are locks.',
-  ],
-  [
-    ({ flags }) => Boolean(flags) && !areTooLarge(flags),
+    ({ flags }) => Boolean(flags),
     'with "flags", which memcached clients may take to mean a serialized or compressed value.\n' +
       "To clear them, pipe the dump through `jq '.[].flags = 0'`, and import it with --overwrite.",
-  ],
-  [
-    ({ session }) => Boolean(session),
-    'with a "Session". They do not expire when it ends.\n' +
-      "Delete them, or leave them out by piping the dump through `jq 'map(select(.Session | not))'`.",
   ],
   [({ value }) => value === undefined, 'without a "value". As in Consul, they get an empty one.'],
   [
@@ -122,10 +136,6 @@ const CONSUL_WARNINGS: readonly (readonly [applies: (entry: Fields) => boolean, 
 /** Converting an object or array to text or a number can throw, for example if it is nested very deeply. */
 function toScalar(value: unknown): unknown {
   return typeof value === 'object' && value !== null ? previewValue(value) : value;
-}
-
-function areTooLarge(flags: unknown): boolean {
-  return typeof flags === 'number' && flags > FLAGS_MAX;
 }
 
 /** Go's decoder ignores line breaks, as `base64` writes them, and the unused bits of the last character. */

@@ -13,6 +13,7 @@ import {
 import { LineSorter, type SortedRecord } from '../../files/line-sorter.ts';
 import { FAILED_EXPORT_MARKER } from '../../files/pipe-output.ts';
 import { keyText } from '../../terminal/output.ts';
+import { ConsulLineDetector } from './consul-lines.ts';
 import { type DumpFormat, decodeKey, type ImportFormat, readDump, skipItemsRemedy } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
 import { readLines } from './input-lines.ts';
@@ -61,6 +62,7 @@ export class ImportInput {
   /** What the numbers in errors count. A dump may be on a single line. */
   readonly #unit: 'line' | 'item';
   readonly warnings = new ImportWarnings();
+  readonly #consulLines = new ConsulLineDetector();
   /** Each record has the line or item number, the packed item, and `hasTtl`, separated by commas. */
   readonly #sorter = new LineSorter();
   readonly #problems: string[] = [];
@@ -79,6 +81,7 @@ export class ImportInput {
     return explainForeignInput(input, format, async (chunks) => {
       if (format === 'jsonl') await this.#loadLines(chunks, onProgress);
       else await this.#loadDump(chunks, format);
+      this.#consulLines.rejectIfDetected(this.#options.name);
       this.#checkDuplicates();
       if (this.#invalidNumbers.length > 0) throw this.#invalidInputError();
     });
@@ -123,11 +126,11 @@ export class ImportInput {
       const message = `${this.#options.name} has an error from Redis on line ${number}; nothing was imported\n  ${printable(text)}`;
       throw new RaftkvError('IMPORT_INVALID', message, 'Fix the cause, and export from Redis again.');
     }
-    this.warnings.checkLine(text);
     this.#addItem(
       number,
       () => {
         const fields = parseFields(text);
+        this.#consulLines.add(fields);
         this.warnings.checkFields(fields);
         const item = parseItem(fields);
         const expiresAtMs = parseTtl(fields, this.#options.clusterTimeMs());

@@ -4,9 +4,6 @@ import { printable } from '../../../base/printable.ts';
 import { type Fields, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
 import { keyText } from '../../terminal/output.ts';
 
-/** An entry of `consul kv export`, as `jq -c '.[]'` prints it. An export has the flags after the value. */
-const CONSUL_LINE = /^\{"key":".*","flags":\d+,"value":"([A-Za-z0-9+/]*=*)"\}$/;
-const BASE64_GROUP_CHARACTERS = 4;
 const SAMPLE_KEYS_MAX = 3;
 /** Shows every valid key in full, because keys often differ only at the end. */
 const KEY_CHARACTERS_SHOWN = 300;
@@ -25,20 +22,12 @@ export function describeKeys(keys: readonly string[]): string {
 export class ImportWarnings {
   readonly #others: string[] = [];
   #isEmpty = true;
-  /** Null until there has been a line. */
-  #hasOnlyConsulLines: boolean | null = null;
   #nullFlagsCount = 0;
   #binaryKeyCount = 0;
   readonly #binaryKeySamples: string[] = [];
 
   add(messages: readonly string[]): void {
     this.#others.push(...messages);
-  }
-
-  checkLine(line: string): void {
-    if (this.#hasOnlyConsulLines === false) return;
-    const value = CONSUL_LINE.exec(line)?.[1];
-    this.#hasOnlyConsulLines = value !== undefined && value.length % BASE64_GROUP_CHARACTERS === 0;
   }
 
   checkFields(fields: Fields): void {
@@ -53,9 +42,6 @@ export class ImportWarnings {
 
   *messages(): Generator<string, void> {
     if (this.#isEmpty) return yield 'the input has no items; check that the command that wrote it succeeded';
-    if (this.#hasOnlyConsulLines)
-      yield 'the lines look like entries of `consul kv export`, but their values are not decoded from base64.\n' +
-        'If they are from Consul, import its unchanged output with --format consul --overwrite.';
     yield* this.#others;
     if (this.#nullFlagsCount > 0)
       yield `"flags" is null on ${formatCountWithNoun(this.#nullFlagsCount, 'line')}, which counts as 0.\n` +

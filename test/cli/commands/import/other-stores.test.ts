@@ -47,7 +47,15 @@ describe.each(['consul', 'etcd'])('a dump of %s', (format) => {
   });
 });
 
+const CONSUL_LOCK = '{"key":"a/.lock","flags":3304740253564472344,"value":""}';
+const CONSUL_HELD_KEY = '{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}';
+const CONSUL_LINES = '{"key":"folder/","flags":0,"value":""}\n{"key":"port","flags":0,"value":"ODA4MA=="}\n';
+
 it.each([
+  ['1 key ("a/.lock") whose "flags" exceed 32 bits', 'consul', `[${CONSUL_LOCK}]`],
+  ['1 key ("leader") with a "Session"', 'consul', `[${CONSUL_HELD_KEY}]`],
+  ['whose values are in base64', 'jsonl', CONSUL_LINES],
+  ['looks like entries of', 'jsonl', `{"key": "a", "flags": 0, "value": "${btoa('abc')}"}`],
   ['only some of the keys', 'etcd', dump('etcd-limit')],
   ['keys but no values', 'etcd', dump('etcd-keys-only')],
   ['1 key ("lock") with a "lease"', 'etcd', dump('etcd-http')],
@@ -65,13 +73,6 @@ it.each([
 
 describe('what `consul kv import` accepts', { tags: 'long' }, () => {
   it.each([
-    [
-      'a lock',
-      '[{"key":"a/.lock","flags":3304740253564472344,"value":""}]',
-      { 'a/.lock': '' },
-      '("a/.lock") whose "flags" exceed',
-    ],
-    ['the largest flags', '[{"key":"a","flags":18446744073709551615,"value":"MQ=="}]', { a: '1' }, 'exceed 32 bits'],
     ['no flags', '[{"key":"a","value":"MQ=="}]', { a: '1' }, 'decoded from base64'],
     ['no value', '[{"key":"folder/"}]', { 'folder/': '' }, '("folder/") without a "value"'],
     ['null fields', '[{"key":"a","flags":null,"value":null}]', { a: '' }, null],
@@ -82,12 +83,6 @@ describe('what `consul kv import` accepts', { tags: 'long' }, () => {
       '[{"key":"a","flags":0,"value":"MQ=="},{"key":"a","flags":0,"value":"Mg=="}]',
       { a: '2' },
       '("a") more than once',
-    ],
-    [
-      'a session',
-      '[{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}]',
-      { leader: '' },
-      '("leader") with a "Session"',
     ],
     ['null', 'null', {}, 'no items'],
   ])('is imported: %s', async (_, contents, expected, warning) => {
@@ -149,11 +144,12 @@ it.each([
   await expectRejection('jsonl', Buffer.from(line, 'latin1'), `(key "${LONG_KEY}")`);
 });
 
-it('warns about Consul entries that were converted to lines, and leaves their values alone', async () => {
-  const line = '{"key":"port","flags":0,"value":"ODA4MA=="}\n';
-  const stderr = expect.stringContaining('--format consul');
-  expect(await importAs('jsonl', line)).toMatchObject({ code: 0, stderr, values: { port: 'ODA4MA==' } });
-  expect((await importAs('jsonl', `{"key":"a","flags":0,"value":"1"}\n${line}`)).stderr).not.toContain('warning');
+it.each([
+  ['plain values that happen to be valid base64', ['true', '8080', '']],
+  ['base64 next to other values', ['ODA4MA==', '1']],
+])("imports lines with Consul's fields and %s", async (_, values) => {
+  const lines = values.map((value, i) => JSON.stringify({ key: `${i}`, flags: 0, value }));
+  expect(await importAs('jsonl', lines.join('\n'))).toMatchObject({ code: 0, stderr: '', values: { ...values } });
 });
 
 describe.skipIf(isMissing('jq'))('the suggested filters (need jq)', () => {
@@ -176,9 +172,23 @@ describe.skipIf(isMissing('jq'))('the suggested filters (need jq)', () => {
     expect((await followAdvice(format, input)).map(({ values }) => values)).toEqual([{ good: '1' }]);
   });
 
-  it('skip the keys that Consul sessions hold', async () => {
-    const input = '[{"Key":"a","Flags":0,"Value":null},{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}]';
-    expect((await followAdvice('consul', input)).map(({ values }) => values)).toEqual([{ a: '' }]);
+  it.each([
+    ['leader', CONSUL_HELD_KEY],
+    ['a/.lock', CONSUL_LOCK],
+    ['a/.lock', CONSUL_LOCK.replace('flags', 'Flags')],
+  ])("skip or keep Consul's lock %s", async (key, entry) => {
+    const results = await followAdvice('consul', `[{"Key":"a","Flags":0,"Value":null},${entry}]`);
+    expect(results.map(({ values }) => values)).toEqual([{ a: '' }, { a: '', [key]: '' }]);
+  });
+
+  it("decode or keep the values of Consul's entries as lines", async () => {
+    const { stderr } = await importAs('jsonl', CONSUL_LINES);
+    const filter = (option: string) => {
+      const [, program = ''] = new RegExp(`\`jq ${option} '?(.*?)'?\``).exec(stderr) ?? [];
+      return execFileSync('jq', [option, program], { input: CONSUL_LINES });
+    };
+    expect((await importAs('consul', filter('-s'))).values).toEqual({ 'folder/': '', port: '8080' });
+    expect((await importAs('jsonl', filter('-c'))).values).toEqual({ 'folder/': '', port: 'ODA4MA==' });
   });
 
   it('import keys whose values are all empty', async () => {
