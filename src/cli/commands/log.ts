@@ -30,6 +30,7 @@ import {
   pluralize,
   print,
   printBytes,
+  UsageError,
 } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { writeOutputInBackground } from '../terminal/standard-streams.ts';
@@ -86,6 +87,7 @@ function diskPacedByReader(): Disk {
  */
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
+  if (from > to) throw new UsageError(`--from (${from}) is greater than --to (${to})`);
   exitWhenOutputCloses();
   writeOutputInBackground();
   // Unlike strings, buffers do not count toward the heap's limit while they wait for the reader.
