@@ -9,11 +9,12 @@ import { currentLogin } from '../../admin/credentials.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
-import { EXIT_FAILURE, EXIT_OK, print, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { rejectWildcardPrefix } from '../../files/wildcard-prefix.ts';
+import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../../terminal/output.ts';
 import { createProgressLine } from '../../terminal/progress-line.ts';
 import { loadSourceAccess, type SourceOptions } from './access.ts';
 import { openItemReader } from './item-reader.ts';
-import { type CopyJob, listItems } from './listing.ts';
+import { type CopyJob, hasKeysWith, listItems } from './listing.ts';
 import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from './report.ts';
 import { copyItems, type Logins, newCounts } from './run.ts';
 import { type CopyTarget, createTarget } from './target.ts';
@@ -55,7 +56,6 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
       const job = { source, prefix, file, itemBytesMax, logins, signal };
       return runCopy(job, target, storeBytesMax, options, destination.cluster);
     });
-    if (run.listed === 0) printWildcardHint(options.prefix);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
     await sender.close();
@@ -73,6 +73,7 @@ async function runCopy(
   const progress = createProgressLine(process.stderr);
   const neededBytes = await listItems({ ...job, onProgress: (what) => progress.show('listing', what) });
   progress.end();
+  if (job.file.lineCount === 0) await rejectWildcardPrefix(job.prefix, (prefix) => hasKeysWith(job, prefix));
   if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
   if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);
 

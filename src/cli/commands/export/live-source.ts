@@ -1,6 +1,7 @@
 import { RaftkvError } from '../../../base/errors.ts';
+import { isDenial } from '../../../client/nodes/outcomes.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { FLAG_UNSUPPORTED, parseListingLine, prefixArgument } from '../../admin/listing.ts';
+import { FLAG_UNSUPPORTED, listPage, parseListingLine, prefixArgument } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import type { ItemSink } from './exported-items.ts';
 
@@ -22,6 +23,18 @@ export function readCluster(nodes: readonly ServerAccess[], sink: ItemSink): Pro
     let lastLine = await readUntilConsistent(server, `${request} e`, sink);
     if (lastLine === FLAG_UNSUPPORTED) lastLine = await readUntilConsistent(server, `${request} t`, sink);
     if (!lastLine.startsWith('EN ')) throw replyError(lastLine, DENIED_REMEDY);
+  });
+}
+
+/** Whether the user can list any key with this prefix. @throws RaftkvError see `withAnyNode` */
+export function hasKeysWith(nodes: readonly ServerAccess[], prefix: string): Promise<boolean> {
+  return withAnyNode(nodes, async (server) => {
+    let hasKeys = false;
+    const lastLine = await listPage(server, prefix, '', '', () => {
+      hasKeys = true;
+    });
+    if (lastLine.startsWith('EN') || isDenial(lastLine)) return hasKeys;
+    throw replyError(lastLine, DENIED_REMEDY);
   });
 }
 

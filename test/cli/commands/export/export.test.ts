@@ -4,7 +4,6 @@ import { describe, expect, it } from 'vitest';
 import { newClient } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
 import { platformHas } from '../../../support/platform.ts';
-import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
 import { commandFor, serveCluster, serveScriptedNode, tempFile } from '../../served-cluster.ts';
 
 const GOLDEN_FILE = join(import.meta.dirname, '../../../fixtures/export-0.3.0.jsonl');
@@ -70,15 +69,32 @@ describe('raftkv export', () => {
     });
   });
 
-  it('explains, like copy, that * is not a wildcard, unless the prefix matches', async () => {
-    showErrorsInTerminal();
+  it.each(['config:*', '*', 'config:*:name'])('refuses the pattern %s as a prefix, like copy', async (prefix) => {
     const [source, target] = [await serveCluster(), await serveCluster()];
-    await source.send('set a*b 0 0 1\r\nx');
+    await source.send('set config:a:name 0 0 1\r\nx');
+    const directory = dirname(tempFile(''));
+    const refusal = { code: 1, stdout: '', stderr: expect.stringMatching(/not a wildcard.*\nTo select all keys/) };
+    expect(await source.run('export', '--prefix', prefix, join(directory, 'saved.jsonl'))).toEqual(refusal);
+    expect(readdirSync(directory)).toEqual(['file']);
+    expect(await target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix)).toEqual(refusal);
+  });
+
+  it('accepts, like copy, a prefix with * that matches, or that would match nothing as a pattern', async () => {
+    const [source, target] = [await serveCluster(), await serveCluster()];
     const copy = (prefix: string) => target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix);
-    expect((await source.run('export', '--prefix', 'b*')).stderr).toContain('not a wildcard');
-    expect((await source.run('export', '--prefix', 'a*')).stderr).not.toContain('wildcard');
-    expect((await copy('b*')).stderr).toContain('not a wildcard');
+    expect(await source.run('export')).toMatchObject({ code: 0, stdout: '' });
+    await source.send('set a*b 0 0 1\r\nx', 'set ab 0 0 1\r\nx');
+    expect(await source.run('export', '--prefix', 'a*')).toMatchObject({ stdout: '{"key":"a*b","value":"x"}\n' });
+    expect(await source.run('export', '--prefix', 'b*')).toMatchObject({ code: 0, stdout: '' });
     expect((await copy('a*')).stdout).toContain('Copied 1 item (');
+    expect(await copy('b*')).toMatchObject({ code: 0 });
+  });
+
+  it('accepts an empty prefix with * from a user who may read only that prefix', async () => {
+    const cluster = await serveCluster();
+    await cluster.send('set ab 0 0 1\r\nx');
+    const run = commandFor([await cluster.withUsers({ app: { read: ['a*:'] } })], 'app');
+    expect(await run('export', '--prefix', 'a*:')).toMatchObject({ code: 0, stdout: '' });
   });
 
   it('writes a private file, and never replaces one', async () => {

@@ -56,6 +56,10 @@ describe('raftkv export of the past', () => {
     await cluster.command('snapshot', 'save', file);
     const { stderr } = await runCommandInProcess(['export', '--backup', file, '--config', 'other.json']);
     expect(stderr).toContain('--config has no effect with --backup');
+    expect(await runCommandInProcess(['export', '--backup', file, '--prefix', 'c:*'])).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('not a wildcard'),
+    });
     expect(await runCommandInProcess(['export', '--backup', file, '--prefix', 'c:'])).toEqual({
       code: 0,
       stdout: '{"key":"c:1","value":"x","flags":5,"expiresAt":"2100-01-01T00:00:00Z"}\n',
