@@ -8,12 +8,18 @@ import { readQuery } from './uri.ts';
 
 type Query = ReadonlyMap<string, string>;
 
-const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'match', 'key'];
+const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'match', 'key', 'from'];
 const RANGE_PARAMETERS = ['prefix', 'from', 'separator', 'match'];
 
+export const NEXT_PAGE_REMEDY =
+  'For the next page, request the path in `next` as it is. GET /openapi.json describes all parameters.';
 const NOT_FOR_STREAMS = badRequestReply(
   `an event stream accepts none of the parameters ${PAGE_PARAMETERS.join(', ')}`,
   'Select its items with prefix, or request JSON.',
+);
+const ONLY_FOR_STREAMS = badRequestReply(
+  'position resumes an event stream, but this request is for a page',
+  `Send Accept: text/event-stream. ${NEXT_PAGE_REMEDY}`,
 );
 const NOT_WITH_KEYS = badRequestReply(
   `key cannot be combined with any of the parameters ${RANGE_PARAMETERS.join(', ')}`,
@@ -31,9 +37,7 @@ const BAD_MATCH = badRequestReply(
   `match must be 1 to ${PATTERN_BYTES_MAX} bytes long, and cannot be combined with separator`,
   'Send a pattern for whole keys, such as *:cart:*, or omit it.',
 );
-export const NEXT_PAGE_REMEDY =
-  'For the next page, request the path in `next` as it is. GET /openapi.json describes all parameters.';
-const MISPLACED_NEXT = badRequestReply('`next` is a path, not a value for from or position', NEXT_PAGE_REMEDY);
+const MISPLACED_NEXT = badRequestReply('`next` is a path, not a value for from', NEXT_PAGE_REMEDY);
 const NEXT_PATH_PATTERN = /^\/(items|locks)\?prefix=[^&]*&from=/;
 
 const bytesOf = (text = ''): Buffer => Buffer.from(text, 'latin1');
@@ -48,6 +52,7 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
   const [limit, values = 'true', separator, match] = PAGE_PARAMETERS.map((name) => query.get(name));
   const names: string[] = [];
   if (query.has('key')) readQuery(queryText, [...query.keys()], names);
+  if (!isStream && query.get('position')) return ONLY_FOR_STREAMS;
   if (!isStream && hasMisplacedNext(query)) return MISPLACED_NEXT;
   if (Math.max(key.length, from.length) > KEY_BYTES_MAX || !names.every(hasKeyLength)) return BAD_KEY;
   if (isStream && PAGE_PARAMETERS.some((name) => query.has(name))) return NOT_FOR_STREAMS;
@@ -69,10 +74,10 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
 
 /** Such a caller would get the first page forever. */
 function hasMisplacedNext(query: Query): boolean {
-  const [prefix, from = '', position = ''] = ['prefix', 'from', 'position'].map((name) => query.get(name));
+  const [prefix, from = ''] = ['prefix', 'from'].map((name) => query.get(name));
   // A key can look like a path too, and a real `next` may then start at it.
   const mayBeKey = prefix !== undefined && from.startsWith(prefix);
-  return NEXT_PATH_PATTERN.test(position) || (NEXT_PATH_PATTERN.test(from) && !mayBeKey);
+  return NEXT_PATH_PATTERN.test(from) && !mayBeKey;
 }
 
 /** @param next the first key of the next page */

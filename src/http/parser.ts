@@ -275,8 +275,8 @@ export class HttpParser<User = unknown> extends Request {
     }
     const { ifMatch, ifNoneMatch } = this.responseOptions;
     // An application without an ETag may send an empty header. That must not become an unconditional write.
-    const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
-    if (isEmptyCondition || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
+    const isUnusable = head.fields.has('if-match') && (ifMatch === '' || operation.fields?.['If-Match'] === undefined);
+    if (isUnusable || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
       return this.replyWith(BAD_CONDITION, consumed);
     const badRequestId = this.#readRequestId(operation, head, query);
     if (badRequestId !== null) return this.replyWith(badRequestId, consumed);
@@ -292,8 +292,8 @@ export class HttpParser<User = unknown> extends Request {
       case 'listLocks':
         return this.#readListing(head, query, operation.id === 'listLocks', isStream, consumed);
       case 'transact':
-        return ifMatch + ifNoneMatch === ''
-          ? this.#readTransaction(head, consumed)
+        return ifNoneMatch === ''
+          ? this.#readTransaction(head, query, consumed)
           : this.replyWith(BAD_CONDITION, consumed);
       case 'whoami':
         return this.replyWith(this.whoami(head), consumed);
@@ -348,6 +348,7 @@ export class HttpParser<User = unknown> extends Request {
     if (head.fields.has('content-range')) return this.replyWith(PARTIAL_PUT_UNSUPPORTED, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
       return this.replyWith(TOO_LARGE, consumed);
+    if (head.fields.has('raftkv-ttl')) return this.replyWith(TTL_HEADER_UNSUPPORTED, consumed);
     const ttl = query.get('ttl');
     const keepTtl = query.get('keepTtl') ?? 'false';
     const keepsTtl = keepTtl === 'true' && ttl === undefined && ifMatch !== '*' && ifNoneMatch === '';
@@ -427,9 +428,9 @@ export class HttpParser<User = unknown> extends Request {
     return this.complete(isStream ? Command.follow : Command.list, consumed, { ...listing, position, isLocksOnly });
   }
 
-  #readTransaction({ fields }: RequestHead, consumed: number): number {
+  #readTransaction({ fields }: RequestHead, query: ReadonlyMap<string, string>, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
-    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), this.identity !== null);
+    const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs(), query);
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
       return this.replyWith(isCompressed ? CONTENT_ENCODING_UNSUPPORTED : badRequestReply(read), consumed);
@@ -524,11 +525,15 @@ const BAD_CHUNKS = badRequestReply(
 const UNEXPECTED_BODY = badRequestReply('this request must not have a body');
 const BAD_CONDITION = badRequestReply(
   'the If-Match or If-None-Match header is invalid for this request',
-  'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
+  'If-Match is for /items/KEY, and takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
 );
 const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
   'partial writes are not supported',
   'Send the whole value, without Content-Range.',
+);
+const TTL_HEADER_UNSUPPORTED = badRequestReply(
+  'Raftkv-TTL is only a response header; nothing was changed',
+  'Put the TTL into the URL, as in ?ttl=60.',
 );
 const BAD_KEEP_TTL = badRequestReply(
   'keepTtl must be true or false, and cannot be combined with ttl or the condition *',

@@ -38,9 +38,10 @@ export function rejectionOfRequestId(id: string, query: Query): Buffer | null {
     return badRequestReply(`${error}; nothing was changed`, NEW_ID_REMEDY);
   }
   if (!id.includes('=')) return null;
-  for (const [, name = ''] of id.matchAll(SWALLOWED_PARAMETER_PATTERN)) {
-    // Released nodes accept IDs such as `job=7/cluster=eu`.
-    if (query.has(name) || name.toLowerCase() === 'cluster') continue;
+  for (const { 1: name = '', index } of id.matchAll(SWALLOWED_PARAMETER_PATTERN)) {
+    // A cluster's name is also a likely part of an ID, as in `job=7/cluster=eu`.
+    const isLabel = name.toLowerCase() === 'cluster' && !/(\?|&|&amp;)$/.test(id.slice(0, index));
+    if (query.has(name) || isLabel) continue;
     const error = `the requestId contains the parameter ${name}, which would be ignored; nothing was changed`;
     return badRequestReply(error, `Separate parameters with a plain &, as in ?requestId=ID&${name}=VALUE.`);
   }

@@ -11,7 +11,6 @@ import { Op, WriteCommand } from '../kv/operations/operations.ts';
 import { decodeKey } from '../memcached/meta-flags.ts';
 import type { TransactionRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
-import { findMisplacedField } from './misplaced-fields.ts';
 import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_RULE, TTL_SECONDS_MAX } from './values.ts';
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
@@ -59,6 +58,8 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
  */
 const JSON_STRUCTURAL_CHARACTERS_MAX = 11 * TRANSACTION_COMMANDS_MAX;
 const OPERATIONS_LIMIT = `a transaction can have at most ${TRANSACTION_COMMANDS_MAX} operations`;
+const BODY_RULE =
+  'the body has only operations. Put requestId and cluster into the URL, and conditions and TTLs into the operations';
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COMMA = 0x2c;
@@ -72,7 +73,7 @@ export function readTransaction(
   body: Buffer,
   itemBytesMax: number,
   nowMs: number,
-  hasRequestId = false,
+  query: ReadonlyMap<string, string> = new Map(),
 ): TransactionRequest | string {
   if (!isWithinStructureLimit(body)) return `the body has too many JSON elements: ${OPERATIONS_LIMIT}`;
   if (!isUtf8(body)) return 'the body is not valid UTF-8';
@@ -85,8 +86,8 @@ export function readTransaction(
   const operations: unknown = Object(content).operations;
   if (!Array.isArray(operations) || operations.length === 0) return 'the body must be {"operations": [ … ]}';
   if (operations.length > TRANSACTION_COMMANDS_MAX) return `the transaction is too large: ${OPERATIONS_LIMIT}`;
-  const misplaced = findMisplacedField(Object(content), hasRequestId);
-  if (misplaced !== null) return misplaced;
+  const unknown = findUnknownField(Object(content), query);
+  if (unknown !== undefined) return `the field ${previewValue(unknown)} is unknown: ${BODY_RULE}`;
   const list = new CommandList(0, body.length);
   const commands: Command[] = [];
   for (const operation of operations) {
@@ -103,6 +104,21 @@ export function readTransaction(
     commands.push(traits.command);
   }
   return { kind: 'transaction', commands, encoded: list.bytes.subarray(0, list.length) };
+}
+
+/** A field next to `operations` must ask for nothing: it is empty, or repeats a parameter of the URL. */
+function findUnknownField(
+  body: Readonly<Record<string, unknown>>,
+  query: ReadonlyMap<string, string>,
+): string | undefined {
+  return Object.keys(body).find(
+    (name) => name !== 'operations' && !isEmpty(body[name]) && body[name] !== query.get(name),
+  );
+}
+
+/** Serializers write these for a field that the program has not set. False is not empty, as in `"commit": false`. */
+function isEmpty(value: unknown): boolean {
+  return value === null || value === '' || (value instanceof Object && Object.keys(value).length === 0);
 }
 
 function traitsOf({ op, keepTtl }: Readonly<Record<string, unknown>>): OperationTraits | undefined {

@@ -3,6 +3,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { type ListenOptions, listen } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
+import { previewValue } from '../../base/errors.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import {
   CLIENT_TLS_VERSION_MIN,
@@ -40,7 +41,7 @@ import {
 } from './members.ts';
 import { pageResponse } from './page.ts';
 import type { Readiness, ReadinessWatch } from './readiness.ts';
-import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, sendResponse } from './responses.ts';
+import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, readBody, sendResponse } from './responses.ts';
 import { createSnapshotHandler } from './snapshot.ts';
 
 /**
@@ -154,6 +155,8 @@ interface Endpoint {
   /** `none` is for the paths of `PROBE_PATHS`, which are not checked at all. */
   readonly permission: AdminPermission | 'none';
   readonly handle: Handler;
+  /** The query parameters that an `admin` endpoint accepts. The others only report, and so tolerate cache busters. */
+  readonly parameters?: readonly string[];
 }
 
 /** The handlers for one path, by HTTP method. Routes that allow HEAD use their GET handler for it. */
@@ -194,10 +197,12 @@ async function openPort(
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
     // The archiver compares this with the log's timestamps, so both must come from one clock.
     response.setHeader('date', new Date(options.clock.wallMs()).toUTCString());
-    const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
-    const { permission, handle } = findEndpoint(routes, path, request.method);
+    const [path = '/', ...query] = (request.url ?? '/').split('?');
+    const { permission, handle, parameters = [] } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
     if ('status' in caller) return sendResponse(response, caller);
+    const rejection = permission === 'admin' ? rejectionOfQuery(query.join('?'), parameters) : null;
+    if (rejection !== null) return sendResponse(response, rejection);
     const run = () => handle(request, response, caller);
     // Probes are exempt from the request limit, so nothing would bound how many of them wait.
     void runHandler(permission === 'none' ? run : () => runInOrder(run, response), path, response, options.logger);
@@ -264,11 +269,13 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     if (isLeader(replica)) logAuditEvent(logger, 'upgrade', caller);
     return raiseClusterLevel(replica);
   });
+  const check = leaderHandler('/check', (replica) => replica.check());
   const sendBackup = createSnapshotHandler(cluster, options.clock, logger);
   const { sendLog, sendStoredSnapshot } = createArchivingHandlers(cluster, options.clock, logger);
-  const downloadRoute = (action: 'log' | 'backup', handle: ReplicaHandler): Route => ({
+  const downloadRoute = (action: 'log' | 'backup', handle: ReplicaHandler, ...parameters: string[]): Route => ({
     GET: {
       permission: 'admin',
+      parameters,
       handle: withReplica((replica, request, response, caller) => {
         logAuditEvent(logger, action, caller);
         return handle(replica, request, response, caller);
@@ -294,11 +301,11 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/slowlog', diagnosticsRoute((diagnostics) => slowLogBody(identity, diagnostics))],
     ['/clients', diagnosticsRoute((diagnostics) => clientsBody(identity, diagnostics, options.clock))],
     ['/members', { ...getAndHead('monitor', members), POST: { permission: 'admin', handle: changeMembers } }],
-    ['/check', { POST: { permission: 'admin', handle: leaderHandler('/check', (replica) => replica.check()) } }],
-    ['/upgrade', { POST: { permission: 'admin', handle: upgrade } }],
-    ['/snapshot', downloadRoute('backup', sendBackup)],
+    ['/check', { POST: { permission: 'admin', handle: withoutBody(check) } }],
+    ['/upgrade', { POST: { permission: 'admin', handle: withoutBody(upgrade) } }],
+    ['/snapshot', downloadRoute('backup', sendBackup, 'stale')],
     ['/snapshot/stored', downloadRoute('backup', sendStoredSnapshot)],
-    ['/log', downloadRoute('log', sendLog)],
+    ['/log', downloadRoute('log', sendLog, 'from')],
   ]);
 }
 
@@ -336,6 +343,26 @@ async function buildStatusBody(options: AdminPortOptions, caller: Caller): Promi
 async function renderMetrics({ read, denials, stalls, getDiagnostics }: AdminPortOptions): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
   return formatMetrics({ ...read(), denials, stalls, slowRequests: getDiagnostics?.()?.slowRequests });
+}
+
+function rejectionOfQuery(query: string, accepted: readonly string[]): AdminResponse | null {
+  const unknown = [...new URLSearchParams(query).keys()].find((name) => !accepted.includes(name));
+  if (unknown === undefined) return null;
+  const remedy = accepted.length === 0 ? 'Send no parameters.' : `Send only ${accepted.join(', ')}.`;
+  return errorResponse(400, `the parameter ${previewValue(unknown)} is unknown; nothing was changed`, remedy);
+}
+
+/** Enough for an empty object with some white space, which many clients send with every POST. */
+const EMPTY_BODY_BYTES_MAX = 16;
+
+/** A body such as `{"dryRun": true}` must not be ignored, because an upgrade cannot be reverted. */
+function withoutBody(handle: Handler): Handler {
+  return async (request, response, caller) => {
+    const body = await readBody(request, EMPTY_BODY_BYTES_MAX);
+    if (body !== null && ['', '{}', 'null'].includes(body.replaceAll(/\s/g, '')))
+      return handle(request, response, caller);
+    sendResponse(response, errorResponse(400, 'this request takes no options; nothing was changed', 'Send no body.'));
+  };
 }
 
 /** Creates a route that serves GET and HEAD. */

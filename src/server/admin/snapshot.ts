@@ -49,7 +49,13 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
       );
       return sendResponse(response, rejection);
     }
-    const isStale = new URLSearchParams(request.url?.split('?', 2)[1]).has('stale');
+    const stale = new URLSearchParams(request.url?.split('?', 2)[1]).get('stale') ?? 'false';
+    const isStale = /^(|1|true)$/i.test(stale);
+    if (!isStale && !/^(0|false)$/i.test(stale))
+      return sendResponse(
+        response,
+        errorResponse(400, '`stale` must be true or false', 'Omit it for a current backup.'),
+      );
     waiting.add(response);
     response.once('close', () => waiting.delete(response));
     let backup: Backup | null = null;

@@ -376,6 +376,16 @@ describe('/upgrade', () => {
   };
 
   it.each([
+    ['/upgrade?dryRun=true', '', 400],
+    ['/upgrade', '{"dryRun": true}', 400],
+    ['/upgrade', '{ }', 200],
+  ])('answers POST %s with the body %j with %i, and raises the level only then', async (path, body, status) => {
+    const raise = vi.fn(() => 6);
+    expect((await sendRequest(await leaderWith(raise), path, 'POST', {}, body)).status).toBe(status);
+    expect(raise).toHaveBeenCalledTimes(status === 200 ? 1 : 0);
+  });
+
+  it.each([
     ['raises the cluster level and reports the previous level', 6],
     ['succeeds if the cluster level is already up to date', 4],
   ])('%s', async (_what, level) => {
@@ -751,6 +761,18 @@ describe('/snapshot', () => {
     for (const { finish } of started) finish();
     expect((await another).body).toHaveLength(INFO.byteLength);
     expect(started[0]?.isWanted()).toBe(false);
+  });
+
+  it.each([
+    ['stale=false', [false]],
+    ['stale=true', [true]],
+    ['stale=no', []],
+    ['at=1h', []],
+  ])('with ?%s, requests these stale backups: %j', async (query, expected) => {
+    const backup = vi.fn((_: BackupOptions) => Promise.reject(new RaftkvError('NOT_DONE', 'no backup')));
+    const port = await open({ getReplica: () => fakeReplica({ backup }) });
+    expect((await sendRequest(port, `/snapshot?${query}`)).status).toBe(expected.length === 0 ? 400 : 503);
+    expect(backup.mock.calls.map(([{ isStale }]) => isStale)).toEqual(expected);
   });
 
   it('requests a stale backup only for ?stale, and does not share it with a request for a fresh one', async () => {

@@ -63,13 +63,9 @@ describe('a request that names a cluster', () => {
     expect((await send('GET /items?cluster=staging', STREAM)).status).toBe(421);
   });
 
-  it.each([
-    ['', { cluster: 'eu' }],
-    ['requestId=job=7/cluster=eu', {}],
-  ])('only as a label is served: ?%s %j', async (query, fields) => {
+  it('only as a label in a request ID is served', async () => {
     const { send } = await serve({ cluster: 'live' });
-    const body = JSON.stringify({ ...JSON.parse(COUNT.body), ...fields });
-    expect((await send(`POST /transactions?${query}`, { body })).status).toBe(200);
+    expect((await send('POST /transactions?requestId=job=7/cluster=eu', COUNT)).status).toBe(200);
   });
 });
 

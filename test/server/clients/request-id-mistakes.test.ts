@@ -26,6 +26,7 @@ it.each([
   '%26ttl%3D30',
   '%26amp;ttl=30',
   '?keepTtl=true',
+  '?cluster=staging',
   '?waitMs=9&ttl=9',
 ])('rejects a request ID that has swallowed `%s`', async (rest) => {
   const { send, replica } = await serve();
@@ -44,22 +45,37 @@ it('accepts short, sequential and structured request IDs', async () => {
 });
 
 it.each([
-  ...['requestId', 'request_id', 'RequestID', 'idempotencyKey', 'Idempotency-Key', 'If-Match', 'ifNoneMatch', 'cas'],
-  ...['condition', 'compare', 'ttl', 'ttlSeconds', 'keepTtl', 'expires_at'],
-])('rejects a transaction whose field %s would be ignored', async (name) => {
+  { dryRun: true },
+  { commit: false },
+  { cluster: 'staging' },
+  { requestId: '7' },
+  { 'If-Match': '7' },
+  { ttl: 60 },
+  { options: { ttl: 60 } },
+])('rejects a transaction with %j next to its operations', async (fields) => {
   const { send, replica } = await serve();
-  for (const fields of [{ [name]: '7' }, { options: { [name]: 7 } }]) {
-    const { status, body } = await send('POST /transactions', countWith(fields));
-    expect([status, body, replica.machine.items]).toEqual([400, expect.stringContaining(name), 0]);
-  }
+  const { status, body } = await send('POST /transactions', countWith(fields));
+  expect({ status, items: replica.machine.items }).toEqual({ status: 400, items: 0 });
+  expect(body).toContain(`${Object.keys(fields)[0]}\\" is unknown`);
 });
 
-it('accepts unknown fields that ask for nothing, and a request ID that is also in the URL', async () => {
-  const { send } = await serve();
-  const harmless = { comment: 'x', id: 7, traceId: 'x', checksum: 1, meta: { requestId: 1 }, $schema: 'x' };
-  await send('POST /transactions', countWith({ ...harmless, requestId: null, ttl: 0, conditions: [] }));
-  for (let i = 0; i < 2; i++) await send(`POST /transactions?requestId=${UUID}`, countWith({ requestId: UUID }));
+it('accepts empty fields next to the operations, and those that repeat the URL', async () => {
+  const { send } = await serve({ cluster: 'live' });
+  await send('POST /transactions', countWith({ requestId: null, comment: '', conditions: [] }));
+  const repeated = countWith({ requestId: UUID, cluster: 'live' });
+  for (let i = 0; i < 2; i++) await send(`POST /transactions?requestId=${UUID}&cluster=live`, repeated);
   expect((await send('GET /items/n')).body).toBe('2');
+});
+
+it.each([
+  ['PUT /items/a', { 'raftkv-ttl': '60' }],
+  ['GET /items?prefix=a', { 'if-match': '"1"' }],
+  ['GET /items?position=7f-1', {}],
+  ['GET /items?from=b', { accept: 'text/event-stream' }],
+])('rejects %s with the headers %j, of which it could honor only a part', async (request, headers) => {
+  const { send, replica } = await serve();
+  const { status } = await send(request, { headers });
+  expect({ status, items: replica.machine.items }).toEqual({ status: 400, items: 0 });
 });
 
 it('tells copies apart by a parameter or header that is added to a route', async () => {
