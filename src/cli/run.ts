@@ -7,7 +7,7 @@ import { describeVersion } from '../base/package.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
-import { Command, printWarning } from './terminal/command.ts';
+import { Command } from './terminal/command.ts';
 import { type Invocation, setProcessInvocation } from './terminal/invocation.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError, UsageError } from './terminal/output.ts';
 import { requireSeparator, separatorNotes } from './terminal/separator.ts';
@@ -97,13 +97,13 @@ function rejectVersionLookalike(program: Command, args: readonly string[]): void
 }
 
 function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {
-  const { config, json, detailedExitCodes } = command.opts();
+  const { config, json } = command.opts();
   const configSource = command.getOptionValueSource('config');
   return {
     config: configSource === 'default' ? undefined : config,
     hasConfigOption: configSource === 'cli',
     isJson: json,
-    hasDetailedExitCodes: detailedExitCodes,
+    hasDetailedExitCodes: ['cli', 'lock'].includes(command.name()),
     literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : undefined,
   };
 }
@@ -113,9 +113,8 @@ function checkEncoding(commandName: string, args: readonly string[]): void {
   const replaced = args.find((arg) => arg.includes('\ufffd'));
   if (replaced === undefined || thisPlatform.processInfoSource !== 'proc' || !existsSync(OWN_ARGUMENTS)) return;
   if (isUtf8(readFileSync(OWN_ARGUMENTS))) return;
-  const problem = `the argument ${previewValue(replaced)} is not UTF-8`;
-  if (commandName === 'cli') throw new UsageError(`${problem}; convert it with iconv, or pass a value with --file`);
-  printWarning(`${problem}, so its invalid bytes are replaced`);
+  const alternative = commandName === 'cli' ? ', or pass a value with --file' : '';
+  throw new UsageError(`the argument ${previewValue(replaced)} is not UTF-8; convert it with iconv${alternative}`);
 }
 
 /** Names the variables that supplied the paths in an error, because the user may not know that they are set. */

@@ -81,9 +81,9 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   const config = Object.freeze({ ...checked.config, file: path });
   const usageWarnings = [
     ...fromEnvironment.warnings,
-    ...APPLICATION_ENV_VARIABLES.filter((name) => environment[name]).map(
-      (name) => `environment: ${name} has no effect, because this command uses ${file}`,
-    ),
+    ...(environment['RAFTKV_PASSWORD']
+      ? [`environment: RAFTKV_PASSWORD has no effect, because this command uses ${file}`]
+      : []),
   ];
   const warnings = [...usageWarnings, ...overridden, ...checked.warnings];
   return { config, file: path, warnings, usageWarnings };
@@ -231,12 +231,13 @@ function deepFreeze<T extends object>(value: T): T {
 const ENV_VARIABLE_PREFIX = 'RAFTKV_';
 const ANY_PREFIX_SPELLING = /^raft[-_.]?kv[-_.]?/i;
 /** Variables with which a command connects as an application does, without a configuration file. */
-const APPLICATION_ENV_VARIABLES = ['RAFTKV_URL', 'RAFTKV_CREDENTIALS', 'RAFTKV_PASSWORD'];
 /** Variables that the CLI reads itself, or sets for the commands that it runs. They are not configuration fields. */
 const CLI_ONLY_ENV_VARIABLES = [
   'RAFTKV_CONFIG',
   'RAFTKV_ID',
-  ...APPLICATION_ENV_VARIABLES,
+  'RAFTKV_URL',
+  'RAFTKV_CREDENTIALS',
+  'RAFTKV_PASSWORD',
   'RAFTKV_LOCK_KEY',
   'RAFTKV_LOCK_TOKEN',
   'RAFTKV_FOLLOW_KEY',

@@ -128,7 +128,7 @@ describe('a command whose output pipe is closed early', () => {
 
   it.each([
     ['exits without an error once its work is done', 1, [0, '']],
-    ['fails if commands of its script were not run', 5, [1, expect.stringContaining('OUTPUT_CLOSED')]],
+    ['fails if commands of its script were not run', 5, [76, expect.stringContaining('OUTPUT_CLOSED')]],
   ])('%s', async (_name, commands, expected) => {
     const { port: clientPort } = await serveStore();
     const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1 } }));

@@ -1,14 +1,14 @@
 import type { Argument, Command, Option } from 'commander';
 import { type Facts, type Names, rangeFact } from './names.ts';
 
-/** Returns every command that the help shows, with its options and the number of its arguments. */
+/** Returns every command that the help shows, with the options that it accepts and the number of its arguments. */
 export function namesOfCommands(program: Command): Names {
   return Object.fromEntries(placesOf(program, program.name()));
 }
 
 function placesOf(command: Command, path: string): [string, Facts][] {
   const help = command.createHelp();
-  const options = help.visibleOptions(command).filter(({ long }) => long !== '--help');
+  const options = command.options;
   const needed = options.filter(({ mandatory }) => mandatory).map(({ long }) => `needs ${long}`);
   const facts: Facts = {
     arguments: [argumentCount(command.registeredArguments), ...needed, ...command.registeredArguments.flatMap(choices)],

@@ -32,6 +32,21 @@ export function readPathVariable(name: string): string | undefined {
   return unquote(text) === '' ? undefined : resolve(parsePath(text, name, true));
 }
 
+/** Returns null if the environment names no cluster. */
+export function readSourceVariables(): ApplicationSource | null {
+  const source = {
+    url: unquote(process.env['RAFTKV_URL'] ?? '') || undefined,
+    credentials: readPathVariable('RAFTKV_CREDENTIALS'),
+  };
+  return (source.url ?? source.credentials) === undefined ? null : source;
+}
+
+/** Returns only the addresses, which needs no password or certificate. @throws RaftkvError CONFIG_INVALID */
+export function readApplicationNodes({ url, credentials }: ApplicationSource): readonly string[] {
+  if (url !== undefined) return parseCommandUrl(url).nodes ?? [];
+  return credentials === undefined ? [] : readBundleOptions(credentials).nodes;
+}
+
 /** The URL overrides the directory, and variables supply what both lack. @throws RaftkvError CONFIG_INVALID */
 export async function loadApplicationAccess({ url, credentials }: ApplicationSource): Promise<ApplicationAccess> {
   const fromUrl = url === undefined ? undefined : parseCommandUrl(url);

@@ -4,7 +4,6 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { formatCountWithNoun } from '../../base/format.ts';
-import { unquote } from '../../base/user-input.ts';
 import { parseAddress } from '../../client/arguments.ts';
 import { type AssembledClient, assembleClient } from '../../client/client.ts';
 import { readEnvironment } from '../../config/load.ts';
@@ -18,10 +17,12 @@ import {
   loadApplicationAccess,
   PATH_VARIABLES,
   readPathVariable,
+  readSourceVariables,
 } from './application-access.ts';
 import { credentialSettingsOf, loadNodeAccess } from './client-access.ts';
 import { loadClientConfig } from './client-config.ts';
 import { createNameVerifier, createVerifyingDial, verifyCluster } from './cluster-check.ts';
+import { requireOneCluster } from './cluster-choice.ts';
 import type { ServerAccess } from './text-connection.ts';
 
 /** Selects the cluster of a command that needs only the client port: by `cluster.json`, or as an application does. */
@@ -44,12 +45,13 @@ export interface ClientTarget {
 /** Passes on a file that was found in the working directory. Unlike RAFTKV_CONFIG, it yields to every other choice. */
 const OUTER_CONFIG_VARIABLE = 'RAFTKV_OUTER_CONFIG';
 
-/** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID */
+/** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID; see `requireOneCluster` */
 export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
   const { invocation } = options;
   const source = selectApplicationSource(options);
   invocation.usesUrl = source !== null && source.credentials === undefined;
   if (source !== null) return loadApplicationTarget(source);
+  await requireOneCluster(options.config, invocation);
   const isInherited = invocation.config === undefined && !existsSync(options.config);
   const config = loadConfigOrSuggestUrl((isInherited && readPathVariable(OUTER_CONFIG_VARIABLE)) || options.config);
   const isImplicit = invocation.config === undefined && readSourceVariables() === null;
@@ -66,18 +68,10 @@ function selectApplicationSource({ config, url, credentials, invocation }: Targe
     if (invocation.hasConfigOption) throw new UsageError('--config cannot be combined with --url or --credentials');
     return { url, credentials: credentials && resolve(credentials) };
   }
-  // Released versions use the default file even if an application's RAFTKV_URL is set, and a script must not switch
-  // clusters. Under `lock` or `follow`, however, the variables name the cluster of the enclosing command.
+  // The default file has the operator's login, so it is preferred to variables that name the same cluster. Under `lock`
+  // or `follow`, however, the variables name the cluster of the enclosing command.
   const usesDefaultFile = existsSync(config) && process.env[TREE_VARIABLE] === undefined;
   return invocation.config !== undefined || usesDefaultFile ? null : readSourceVariables();
-}
-
-function readSourceVariables(): ApplicationSource | null {
-  const source = {
-    url: unquote(process.env['RAFTKV_URL'] ?? '') || undefined,
-    credentials: readPathVariable('RAFTKV_CREDENTIALS'),
-  };
-  return (source.url ?? source.credentials) === undefined ? null : source;
 }
 
 function loadConfigOrSuggestUrl(file: string): Config {

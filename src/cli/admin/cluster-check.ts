@@ -4,7 +4,6 @@ import { RaftkvError } from '../../base/errors.ts';
 import { openSocket } from '../../client/nodes/socket.ts';
 import type { Config } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
-import { printError } from '../terminal/output.ts';
 import { describeServer, loadOperatorAccess, readCheckedStatus, requestAdmin } from './admin-client.ts';
 import { currentOf } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
@@ -16,7 +15,7 @@ import { connectServer, readStats, requestLine, type ServerAccess, type TextConn
  * Verifies that a client port belongs to the configured cluster, by its name and by `local-cluster.ts`.
  *
  * A node reports the name in `stats raftkv`. Versions 0.1.0 and 0.2.0 report it only on the admin port, which users of
- * the client port may be unable to reach. In that case the command prints a warning and continues.
+ * the client port may be unable to reach. In that case the command fails.
  */
 
 /** Admin request timeout. New client library connections wait for this check and time out after 3 s, so stay below. */
@@ -26,13 +25,8 @@ const START_MS_MAX = 3_000;
 /** How long an unresponsive node may delay the start of a command once another node has been verified. */
 const STRAGGLER_WAIT_MS_MAX = 250;
 
-/** Returns a factory for per-node cluster checks. Together, the checks print at most one warning. */
+/** Returns a factory for per-node cluster checks. */
 export function createVerifiers(config: Config): (node: StatusTarget) => (server: TextConnection) => Promise<void> {
-  let hasWarned = false;
-  const warn = (reason: string) => {
-    if (!hasWarned) printError(`raftkv: warning: cannot verify that this is cluster ${config.cluster}: ${reason}`);
-    hasWarned = true;
-  };
   return (node) => {
     /** Caches the admin port's result per server process, because each request may have to run into its timeout. */
     let last = { process: '', verdict: Promise.resolve() };
@@ -52,7 +46,7 @@ export function createVerifiers(config: Config): (node: StatusTarget) => (server
       const general = await readStats(server, 'stats');
       const clusterId = await readClusterId(server);
       const process = `${general.get('pid')} ${Number(general.get('time')) - Number(general.get('uptime'))} ${clusterId}`;
-      if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId, warn) };
+      if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId) };
       await last.verdict;
     };
   };
@@ -87,7 +81,8 @@ function describeNode(server: TextConnection, stats: ReadonlyMap<string, string>
   return { nodeId: Number(stats.get('node_id')), files, readClusterId: () => readClusterId(server) };
 }
 
-async function readClusterId(server: TextConnection): Promise<string> {
+/** Returns a prefix of the cluster id; empty if the node has none yet. */
+export async function readClusterId(server: TextConnection): Promise<string> {
   return /^MN (\S+)$/.exec(await requestLine(server, 'mn notice'))?.[1] ?? '';
 }
 
@@ -95,20 +90,16 @@ async function readClusterId(server: TextConnection): Promise<string> {
  * Checks an older node's cluster name through its admin port.
  * @param clusterId the id prefix reported on the client port; empty for version 0.1.0
  */
-async function verifyAtAdminPort(
-  config: Config,
-  node: StatusTarget,
-  clusterId: string,
-  warn: (reason: string) => void,
-) {
+async function verifyAtAdminPort(config: Config, node: StatusTarget, clusterId: string) {
   const status = await readStatus(config, node).catch((error) => failureOf(error, ADMIN_REQUEST_TIMEOUT_MS));
   if (status instanceof NodeFailure) {
     if (status.kind === 'WRONG_CLUSTER') throw wrongClusterError(config, node, status.message);
     const endpoint = hostAndPort(node.host, node.adminPort);
-    warn(
-      `node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status.message})`,
+    throw new RaftkvError(
+      'WRONG_CLUSTER',
+      `cannot verify that this is cluster ${config.cluster}: node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status.message})`,
+      'Upgrade the node, make its admin port reachable, or name the cluster with --url.',
     );
-    return;
   }
   const expected = status.replica?.clusterId ?? '';
   if (expected !== '' && !expected.startsWith(clusterId))

@@ -36,7 +36,7 @@ export function addBenchCommand(program: Command): void {
     .option('--keys <number>', 'number of items', integerParser(1, 100_000_000), 10_000)
     .option('--value-bytes <number>', 'size of each value in bytes', integerParser(1, 128 * 1024 * 1024), 100)
     .jsonOption()
-    .warnIfUnused(['--config'], 'with --server', ({ server }) => server !== undefined)
+    .rejectIfUnused(['--config'], 'with --server', ({ server }) => server !== undefined)
     .examples(`
   $ raftkv bench                                   nine reads for each write, through all nodes
   $ raftkv bench --mix set=1 --pipeline 16

@@ -39,7 +39,7 @@ export function addCertsCommand(program: Command): void {
         .conflicts(['missing', 'newAuthority', 'dropOldAuthority']),
     )
     .option('--days <number>', 'validity in days', integerParser(1, 9_999), CERTIFICATE_DAYS_DEFAULT)
-    .warnIfUnused(['--days'], 'with --drop-old-authority', ({ dropOldAuthority }) => dropOldAuthority)
+    .rejectIfUnused(['--days'], 'with --drop-old-authority', ({ dropOldAuthority }) => dropOldAuthority)
     .examples(`
   $ raftkv certs
   $ raftkv certs --config examples/secure.json --out examples/certs

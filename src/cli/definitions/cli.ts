@@ -1,3 +1,4 @@
+import { Option } from 'commander';
 import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { parseId, parseItemFlags, withTargetOptions } from '../terminal/options.ts';
@@ -29,9 +30,10 @@ export function addCliCommand(program: Command): void {
     .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
     .option('--exact', 'for follow: only the item with exactly this key, instead of a prefix', false)
-    .option('--detailed-exit-codes', 'exit with 1 only if the answer is no, and with other codes for failures', false);
+    // Scripts pass this flag, which asks for the default.
+    .addOption(new Option('--detailed-exit-codes').hideHelp());
   withSignalOptions(cli, 'for follow with a command: ')
-    .warnIfUnused(
+    .rejectIfUnused(
       SIGNAL_FLAGS,
       'without follow <prefix> -- <command>',
       () => cli.args[0] !== 'follow' || cli.args.length < 3,
@@ -49,9 +51,9 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli follow --exact motd -- ./reload.sh  run a command now and after each change
   $ raftkv cli help set
 
-Exits with 0 if the command succeeded, 1 if it failed, found nothing or changed nothing, and 2 after a usage error.
+Exits with 0 if the command succeeded, 1 if it found nothing or changed nothing, and 2 after a usage error.
+A failure exits with 65 (rejected), 69 (not done; retry) or 76 (outcome unknown).
 Piped commands continue after a failure, except within a transaction.
-With --detailed-exit-codes, a failure exits with 65 (rejected), 69 (not done; retry) or 76 (outcome unknown).
 See docs/guides/shell-scripts.md.`)
     .action(lazyAction(async () => (await import('../commands/cli/cli.ts')).cliCommand));
 }

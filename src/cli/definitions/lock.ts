@@ -33,8 +33,6 @@ export function addLockCommand(program: Command): void {
     )
     .option('--keep-leftovers', 'let background processes run on, without the lock, when the command exits', false);
   withSignalOptions(lock)
-    // Always on, because a plain 1 could be the command's own exit code.
-    .setOptionValue('detailedExitCodes', true)
     .examples(`
   $ raftkv lock lock:migrate -- ./migrate.sh up
   $ raftkv lock --wait 0 lock:backup -- sh -c 'pg_dump shop | gzip > shop.gz'

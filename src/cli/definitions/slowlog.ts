@@ -24,7 +24,7 @@ export function addSlowlogCommands(program: Command): void {
       LIMIT_DEFAULT,
     )
     .jsonOption()
-    .warnIfUnused(['--limit'], 'with --clients', ({ clients }) => clients)
+    .rejectIfUnused(['--limit'], 'with --clients', ({ clients }) => clients)
     .examples(`
   $ raftkv slowlog
   $ raftkv slowlog --clients                       find a client that floods the cluster

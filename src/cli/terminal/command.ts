@@ -15,13 +15,12 @@ export const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
 
 /**
  * A Commander command without the implicit `help` subcommand, and with support for examples in its help. For every
- * option and argument, it normalizes paths and variables, and reports a value that a repeated option would drop.
+ * option and argument, it normalizes paths and variables, and rejects a repetition that would drop a value.
  */
 export class Command extends PlainCommand {
   declare readonly commands: readonly Command[];
   /** Offered by tab completion as the first argument. Unlike `choices`, they do not restrict it. */
   completions: readonly string[] = [];
-  private unrepeatableFlags: readonly string[] = [];
 
   override createCommand(name?: string): Command {
     return new Command(name).helpCommand(false);
@@ -37,23 +36,25 @@ export class Command extends PlainCommand {
     return this;
   }
 
-  /** Warns if one of `flags` is given although `isUnused`. Released versions accept that, so it is not an error. */
-  warnIfUnused(flags: readonly string[], when: string, isUnused: (options: OptionValues) => boolean): this {
+  /** Unlike `Option.conflicts`, this disregards variables, which are set for many commands at once. */
+  rejectIfUnused(flags: readonly string[], when: string, isUnused: (options: OptionValues) => boolean): this {
     return this.hook('preAction', () => {
       for (const option of isUnused(this.opts()) ? this.options : [])
         if (flags.includes(option.long ?? '') && this.getOptionValueSource(option.attributeName()) === 'cli')
-          printWarning(`${option.long} has no effect ${when}`);
+          this.error(`error: ${option.long} cannot be used ${when}`);
     });
+  }
+
+  warnIfUnused(...args: Parameters<Command['rejectIfUnused']>): this {
+    return this.rejectIfUnused(...args);
+  }
+
+  rejectRepeats(..._flags: string[]): this {
+    return this;
   }
 
   jsonOption(): this {
     return this.option('--json', 'print the output as JSON', false);
-  }
-
-  /** For options where using only the last value would change the wrong data, or leave data out. */
-  rejectRepeats(...flags: string[]): this {
-    this.unrepeatableFlags = flags;
-    return this;
   }
 
   override addArgument(argument: Argument): this {
@@ -62,6 +63,7 @@ export class Command extends PlainCommand {
   }
 
   override addOption(option: Option): this {
+    if (option.negate) this.rejectContradiction(option);
     if (!option.required && !option.optional) return super.addOption(option);
     const { envVar, flags, defaultValue, parseArg = (text: string) => text } = option;
     const flag = `--${option.name()}`;
@@ -75,16 +77,21 @@ export class Command extends PlainCommand {
     let earlier: string | undefined;
     return this.on(`option:${option.name()}`, (text: string | null) => {
       const isList = Array.isArray(this.getOptionValue(option.attributeName()));
-      if (earlier !== undefined && !isList) this.reportRepeat(flag, earlier, text ?? '');
-      earlier = text ?? '';
+      const later = text ?? '';
+      if (earlier !== undefined && earlier !== later && !isList)
+        this.error(`error: ${describeRepeat(flag, earlier, later)}`);
+      earlier = later;
     });
   }
 
-  private reportRepeat(flag: string, earlier: string, later: string): void {
-    if (earlier === later) return;
-    const problem = describeRepeat(flag, earlier, later);
-    if (this.unrepeatableFlags.includes(flag)) this.error(`error: ${problem}; run the command once for each`);
-    printWarning(`${problem}; using the last`);
+  /** Commander would let the later of `--x` and `--no-x` win. */
+  private rejectContradiction(negation: Option): void {
+    const names = [negation.name().replace(/^no-/, ''), negation.name()];
+    const given = new Set<string>();
+    for (const name of names)
+      this.on(`option:${name}`, () => {
+        if (given.add(name).size > 1) this.error(`error: --${names[0]} cannot be used with --${names[1]}`);
+      });
   }
 
   /** Commander only counts excess arguments. They usually come from a space in a path or list. */
@@ -103,8 +110,8 @@ export function printWarning(warning: string): void {
 
 export function describeRepeat(flag: string, earlier: string, later: string): string {
   // A URL may contain a password.
-  if (flag === '--url') return `${flag} takes one value, but got several`;
-  return `${flag} takes one value, but got ${previewValue(earlier)} and ${previewValue(later)}`;
+  if (flag === '--url') return `${flag} takes one value, but got several; pass only one`;
+  return `${flag} takes one value, but got ${previewValue(earlier)} and ${previewValue(later)}; pass only one`;
 }
 
 /** @throws InvalidArgumentError if the path is blank, as when a script's variable is not set */

@@ -1,9 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 
-/**
- * The exit codes with which `raftkv lock` and `cli --detailed-exit-codes` tell failures apart. Scripts depend on them.
- */
+/** The exit codes with which `raftkv cli` and `raftkv lock` tell failures apart. Scripts depend on them. */
 
 /** These three increase with severity, because a script of several lines exits with the highest. */
 const EXIT_REJECTED = 65;

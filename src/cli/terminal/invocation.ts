@@ -5,6 +5,7 @@ export interface Invocation {
   /** Whether `config` comes from the command line, and not from a variable. */
   readonly hasConfigOption?: boolean;
   readonly isJson?: boolean;
+  /** Set for the commands whose exit code 1 is a result: the no of `cli`, or the code of the command that `lock` ran. */
   readonly hasDetailedExitCodes?: boolean;
   /** The number of arguments after the first `--`, which Commander does not report. Undefined without one. */
   readonly literalArgumentCount?: number | undefined;

@@ -3,7 +3,7 @@ import { ApplicationMachine } from '../../support/application-machine.ts';
 import { type Cluster, startCluster } from '../../support/cluster.ts';
 import { PASSWORD, USER } from '../../support/secure-cluster.ts';
 import { serveScript } from '../commands/copy/scripted-server.ts';
-import { configFor, serveCluster } from '../served-cluster.ts';
+import { serveCluster } from '../served-cluster.ts';
 
 let cluster: Cluster;
 let machine: ApplicationMachine;
@@ -53,16 +53,11 @@ it.each([
   expect(await machine.run(script)).toEqual([0, 'x']);
 });
 
-it('prefers the configuration in the working directory to RAFTKV_URL, and says so', async () => {
-  const { port } = await serveCluster();
-  const script = `cp ${configFor([port])} cluster.json; env -i PATH="$PATH" RAFTKV_URL="$RAFTKV_URL" raftkv cli add a y`;
-  expect(await machine.run(script)).toEqual([0, expect.stringContaining('RAFTKV_URL has no effect')]);
-});
-
 it('never prints the password of a URL', async () => {
-  const urls = cluster.addresses.map((address) => `--url raftkvs://${USER}:${PASSWORD}@${address}`).join(' ');
+  const urls = cluster.addresses.map((address) => `--url raftkvs://${USER}:${PASSWORD}@${address}`);
+  expect(await machine.run(`raftkv bench ${urls.join(' ')}`)).toEqual([2, expect.not.stringContaining(PASSWORD)]);
   const result = await machine.run(
-    `raftkv bench ${urls} --json --seconds 1 --warmup 0 --keys 1 --connections 1 --rate 20`,
+    `raftkv bench ${urls[0]} --json --seconds 1 --warmup 0 --keys 1 --connections 1 --rate 20`,
   );
   expect(result[1]).toContain('"connections":1');
   expect(result[1]).not.toContain(PASSWORD);
@@ -71,5 +66,5 @@ it('never prints the password of a URL', async () => {
 it('rejects a URL that leads to another kind of server', async () => {
   const port = await serveScript(() => 'ERROR\r\n');
   const result = await machine.run(`env -i PATH="$PATH" raftkv cli --url raftkv://127.0.0.1:${port} set a 1`);
-  expect(result).toEqual([1, expect.stringContaining('WRONG_CLUSTER')]);
+  expect(result).toEqual([65, expect.stringContaining('WRONG_CLUSTER')]);
 });

@@ -43,7 +43,7 @@ describe.each([251, 3000])('a prefix of %i bytes', (bytes) => {
     ['in a pattern', ['--match', `${prefix}*`]],
   ])('is refused by `cli keys` %s, with the limit', async (_, args) => {
     expect(await cluster.command('cli', 'keys', ...args)).toMatchObject({
-      code: 1,
+      code: 65,
       stderr: expect.stringMatching(/at most 250 bytes.*\(REQUEST_INVALID\)/s),
     });
   });

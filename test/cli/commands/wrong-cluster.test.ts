@@ -32,7 +32,7 @@ function withConfig(args: readonly string[], config: string): string[] {
   return [...args.slice(0, end), '--config', config, ...args.slice(end)];
 }
 
-const failureCodeOf = (line: string) => (line.startsWith('lock ') ? 65 : 1);
+const failureCodeOf = (line: string) => (/^(cli|lock) /.test(line) ? 65 : 1);
 
 const ADDRESS = `--host ${HOST} --client-port ${closedPort(1)} --peer-port ${closedPort(2)} --admin-port ${closedPort(3)}`;
 const COMMAND_LINES = [
@@ -148,7 +148,7 @@ describe('a command in another project with the same cluster name and ports', ()
 
   describe.each(['status', 'cli keys'])('%s', (line) => {
     const run = (config: string) => runCommandInProcess([...line.split(' '), '--config', config]);
-    const refusal = { code: 1, stderr: expect.stringContaining('(WRONG_CLUSTER)') };
+    const refusal = { code: failureCodeOf(line), stderr: expect.stringContaining('(WRONG_CLUSTER)') };
 
     it('fails in a clone that has never run, and in a copy that includes the data', async () => {
       expect(await run(cloneWith(null))).toMatchObject(refusal);
@@ -220,8 +220,8 @@ describe('the cluster check on a client port', () => {
 
   it.each([
     ['check', 'abcd', 0, /^none\n$/],
-    ['shop', 'abcd', 1, /node 1 of cluster shop/],
-    ['check', '1234', 1, /cluster id abcd, but the admin port reports 1234ef/],
+    ['shop', 'abcd', 65, /node 1 of cluster shop/],
+    ['check', '1234', 65, /cluster id abcd, but the admin port reports 1234ef/],
   ])('queries the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
     const port = await serveScript((line) => {
       if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
@@ -234,13 +234,11 @@ describe('the cluster check on a client port', () => {
     expect(result).toMatchObject({ code, stderr: expect.stringMatching(stderr) });
   });
 
-  it('warns once and continues if the admin port of an older node is unreachable', async () => {
+  it('stops if the admin port of an older node is unreachable', async () => {
     const { port } = await serveStore();
     const { code, stderr } = await runCommandInProcess(['cli', 'keys', '--config', configOf([port])]);
-    expect(stderr).toMatch(
-      /^raftkv: warning: cannot verify that this is cluster check: .*connection refused\)\nnone\n$/,
-    );
-    expect(code).toBe(0);
+    expect(stderr).toMatch(/^raftkv: cannot verify that this is cluster check: .*connection refused\)\n.*--url/);
+    expect(code).toBe(65);
   });
 });
 

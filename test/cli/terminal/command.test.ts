@@ -52,33 +52,46 @@ describe('a repeated option', () => {
   });
 
   it.each([
-    ['status -c a --config=b', { config: 'b' }, '--config takes one value, but got "a" and "b"'],
-    ['bundle --add a --add b', { add: 'b' }, '--add takes one value'],
-    ['changes --user a --user b', { user: 'b' }, '--user takes one value'],
-    ['node --id 1 --id 2', { id: 2 }, '--id takes one value'],
-    ['status --wait 5 --wait', { wait: 120 }, '--wait takes one value'],
-  ])('keeps the last value and warns in %s', async (line, parsed, warning) => {
-    expect(await parse(line)).toMatchObject({ code: null, parsed, stderr: expect.stringContaining(warning) });
+    ['status -c a --config=b', '--config takes one value, but got "a" and "b"'],
+    ['bundle --add a --add b', '--add takes one value'],
+    ['changes --user a --user b', '--user takes one value'],
+    ['undo --prefix a --prefix b', '--prefix takes one value'],
+    ['node --id 1 --id 2', '--id takes one value'],
+    ['status --wait 5 --wait', '--wait takes one value'],
+    ['init --http --no-http', '--http cannot be used with --no-http'],
+    ['init --no-http --http', '--http cannot be used with --no-http'],
+  ])('is rejected in %s', async (line, problem) => {
+    expect(await parse(line)).toEqual({ code: 2, parsed: {}, stderr: expect.stringContaining(problem) });
   });
-
-  it.each(['undo --prefix', 'undo --user', 'copy --from', 'copy --prefix', 'recover --id'])(
-    'is rejected for %s, where the dropped value selects data',
-    async (start) => {
-      const { code, parsed, stderr } = await parse(`${start} 1 ${start.split(' ')[1]} 2`);
-      expect([code, parsed]).toEqual([2, {}]);
-      expect(stderr).toContain('takes one value, but got "1" and "2"');
-    },
-  );
 
   it('does not produce an export that lacks one of the prefixes', async () => {
     const result = await runCommandInProcess(['export', join(home, 'out'), '--prefix', 'a', '--prefix', 'b']);
     expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining('--prefix takes one value') });
   });
 
-  it('is reported in the shell too', () => {
-    const errors = captureErrors();
-    expect(parseRequest('set a b --ttl 1 --ttl 2').ttlSeconds).toBe(2);
-    expect(errors()).toContain('--ttl takes one value, but got "1" and "2"');
+  it('is rejected in the shell too, unless the values are the same', () => {
+    expect(() => parseRequest('set a b --ttl 1 --ttl 2')).toThrow('--ttl takes one value, but got "1" and "2"');
+    expect(parseRequest('set a b --ttl 2 --ttl 2').ttlSeconds).toBe(2);
+  });
+});
+
+describe('an option that cannot be honored', () => {
+  it.each([
+    ['bench --server a:1 --config c.json', '--config'],
+    ['certs --drop-old-authority --days 5', '--days'],
+    ['slowlog --clients --limit 5', '--limit'],
+    ['cli get a --stop-signal QUIT', '--stop-signal'],
+  ])('is rejected in %s', async (line, flag) => {
+    expect(await parse(line)).toEqual({
+      code: 2,
+      parsed: {},
+      stderr: expect.stringContaining(`${flag} cannot be used`),
+    });
+  });
+
+  it('may come from a variable, which other commands need', async () => {
+    vi.stubEnv('RAFTKV_CONFIG', 'c.json');
+    expect(await parse('bench --server a:1')).toMatchObject({ code: null, stderr: '' });
   });
 });
 

@@ -2,15 +2,7 @@ import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { printWarning } from '../../terminal/command.ts';
-import {
-  EXIT_FAILURE,
-  EXIT_OK,
-  printBytes,
-  printData,
-  printError,
-  rethrowWithRemedy,
-  UsageError,
-} from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, printBytes, printData, printError, rethrowWithRemedy } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
@@ -20,14 +12,14 @@ import { readValueFile, readValueFromStdin } from './input-limits.ts';
 import type { Ask, ShellContext } from './shell.ts';
 import {
   checkRequest,
-  describeCommands,
+  helpFor,
   runStoreCommand,
   type StoreContext,
   type StoreResult,
   takesValue,
 } from './store-commands.ts';
 import { ShellTransaction } from './transaction.ts';
-import { flagsOf, type StoreRequest, warnOfUnusedFlags } from './words.ts';
+import { flagsOf, rejectFlags, type StoreRequest } from './words.ts';
 
 /**
  * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
@@ -57,21 +49,16 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const flags = [...flagsOf(requestOf(words, options)), ...(options.file === undefined ? [] : ['--file'])];
   // `help` works without a configuration file.
   if (words[0] === 'help') {
-    warnOfUnusedFlags([...flags, ...(options.json ? ['--json'] : [])], 'with help');
-    printData(`${describeCommands(words[1])}\n`);
+    printData(`${helpFor(words.slice(1), options.json ? [...flags, '--json'] : flags)}\n`);
     return EXIT_OK;
   }
-  if (words.length === 0) {
-    if (options.prefix || options.yes)
-      throw new UsageError('--prefix and --yes belong to a command: delete --prefix <prefix> --yes');
-    if (options.exact) throw new UsageError('--exact belongs to a command: follow --exact <key>');
-    warnOfUnusedFlags(flags, 'without a command; put it on each line that needs it');
-  }
-  if (words[0] === 'follow' && words.length > 2) return followWithCommand(words, options);
-  if (words[0] === 'follow' && options.invocation.literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
+  if (words.length === 0) rejectFlags(flags, 'without a command; put options on each line that needs them');
+  const { literalArgumentCount } = options.invocation;
+  if (words[0] === 'follow' && (words.length > 2 || literalArgumentCount === 0))
+    return followWithCommand(words, options);
+  // Not an error, because `follow -- "$prefix"` is how a script allows for a prefix that starts with a dash.
+  if (words[0] === 'follow' && literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
     printWarning('the word after -- is taken as the prefix; to run a command, put a prefix before --');
-  if (words[0] === 'follow' && options.invocation.literalArgumentCount === 0)
-    printWarning('there is no command after --, so the changes are only printed');
   try {
     return await runCommands(words, options, await loadClientTarget(options));
   } catch (error) {
@@ -133,8 +120,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
     const ask = canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const { runLines, runShell } = await import('./shell.ts');
-    const { hasDetailedExitCodes } = options.invocation;
-    const context = { cluster, hasDetailedExitCodes, keys, onFailure, onDiscard, run: runWith('\n') };
+    const context = { cluster, hasDetailedExitCodes: true, keys, onFailure, onDiscard, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(standardInput(), forScript(context, transaction));
   };
   try {
@@ -195,7 +181,7 @@ async function buildRequest(words: readonly string[], options: CliOptions): Prom
 async function runAndPrint(
   context: Omit<StoreContext, 'show'>,
   request: StoreRequest,
-  { json: asJson, invocation }: CliOptions,
+  { json: asJson }: CliOptions,
   { valueSuffix, outageRemedy }: { readonly valueSuffix: string; readonly outageRemedy: string },
 ): Promise<number> {
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
@@ -215,8 +201,7 @@ async function runAndPrint(
       if (part.isData) printData(`${part.text}\n`);
       else printError(part.text, request.words);
     }
-  if (invocation.hasDetailedExitCodes && detailedExitCode !== undefined) return detailedExitCode;
-  return isSuccess ? EXIT_OK : EXIT_FAILURE;
+  return detailedExitCode ?? (isSuccess ? EXIT_OK : EXIT_FAILURE);
 }
 
 /** The library's errors name its functions, which are of no use in a shell. */

@@ -22,7 +22,7 @@ import { showChanges } from './follow-output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { describeReplacedFlags } from './replaced-flags.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
-import { flagsOf, quoteWordIfNeeded, type StoreRequest, unquoteWord, warnOfUnusedFlags } from './words.ts';
+import { flagsOf, quoteWordIfNeeded, rejectFlags, type StoreRequest, unquoteWord } from './words.ts';
 
 /** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
@@ -38,7 +38,7 @@ export interface StoreResult {
   readonly value?: Buffer;
   /** Divides `text` between standard output and standard error. By default, `isSuccess` decides for all of it. */
   readonly parts?: readonly { readonly text: string; readonly isData: boolean }[];
-  /** The code for `--detailed-exit-codes`, if it is not what `isSuccess` implies. */
+  /** The exit code, if it is not what `isSuccess` implies. */
   readonly detailedExitCode?: number;
 }
 
@@ -331,10 +331,7 @@ function noteOf({ note }: StoreCommand): string {
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
   const { words, ttlSeconds, keepTtl = false, keyBase64 = false, prefix = false, exact = false, fileValue } = request;
   const [name = '', ...rest] = words;
-  if (name === 'help') {
-    warnOfUnusedFlags(flagsOf(request), 'with help');
-    return successOrFailureResult(true, describeCommands(rest[0]), '');
-  }
+  if (name === 'help') return successOrFailureResult(true, helpFor(rest, flagsOf(request)), '');
   checkRequest(request);
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
@@ -391,6 +388,13 @@ function parseUsage({ usage }: StoreCommand) {
     max: usage.includes('...') ? Number.POSITIVE_INFINITY : words.length,
     takesFile: words.includes('<value>'),
   };
+}
+
+/** Returns the output of `help`. @throws UsageError */
+export function helpFor(args: readonly string[], flags: readonly string[]): string {
+  rejectFlags(flags, 'with help');
+  if (args.length > 1) throw new UsageError('usage: help [<command>]');
+  return describeCommands(args[0]);
 }
 
 /** Returns the help for one command, or a list of all commands. @throws UsageError if there is no such command */

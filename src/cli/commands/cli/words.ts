@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
-import { describeRepeat, parsePath, printWarning } from '../../terminal/command.ts';
+import { describeRepeat, parsePath } from '../../terminal/command.ts';
 import { parseId, parseItemFlags } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 import { readValueFile, tooManyWordsError } from './input-limits.ts';
@@ -39,9 +39,13 @@ export function flagsOf(request: StoreRequest): string[] {
   return Object.entries(values).flatMap(([name, value]) => (value === undefined || value === false ? [] : `--${name}`));
 }
 
-/** Not an error, because released versions accept these options. */
+/** @throws UsageError if there are any `flags` */
+export function rejectFlags(flags: readonly string[], when: string): void {
+  if (flags.length > 0) throw new UsageError(`${flags.join(' and ')} cannot be used ${when}`);
+}
+
 export function warnOfUnusedFlags(flags: readonly string[], when: string): void {
-  for (const flag of flags) printWarning(`${flag} has no effect ${when}`);
+  rejectFlags(flags, when);
 }
 
 /** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
@@ -101,11 +105,11 @@ export function parseRequest(text: string): StoreRequest {
   try {
     const { optionWords, positionals } = separateOptions(words);
     const { values } = parseArgs({ args: optionWords, options: OPTIONS, allowPositionals: true });
-    const ttlSeconds = parseLast('--ttl', values.ttl, parseId);
-    const itemFlags = parseLast('--flags', values.flags, parseItemFlags);
-    const match = parseLast('--match', values.match, String);
+    const ttlSeconds = parseOnly('--ttl', values.ttl, parseId);
+    const itemFlags = parseOnly('--flags', values.flags, parseItemFlags);
+    const match = parseOnly('--match', values.match, String);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
-    const fileValue = parseLast('--file', values.file, (text) => readValueFile(parsePath(text, '--file')));
+    const fileValue = parseOnly('--file', values.file, (text) => readValueFile(parsePath(text, '--file')));
     const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes } = values;
     return { words: positionals, ttlSeconds, keepTtl, itemFlags, match, keyBase64, prefix, exact, yes, fileValue };
   } catch (error) {
@@ -114,13 +118,13 @@ export function parseRequest(text: string): StoreRequest {
   }
 }
 
-/** Parses the last value of an option, and warns about the others. @throws UsageError */
-function parseLast<T>(flag: string, texts: readonly string[] | undefined, parse: (text: string) => T): T | undefined {
-  const last = texts?.at(-1);
-  if (texts === undefined || last === undefined) return undefined;
-  for (const text of texts) if (text !== last) printWarning(`${describeRepeat(flag, text, last)}; using the last`);
+/** Parses the value of an option, which may be repeated only with the same value. @throws UsageError */
+function parseOnly<T>(flag: string, texts: readonly string[] | undefined, parse: (text: string) => T): T | undefined {
+  const [first, other] = new Set(texts);
+  if (first === undefined) return undefined;
+  if (other !== undefined) throw new UsageError(describeRepeat(flag, first, other));
   try {
-    return parse(last);
+    return parse(first);
   } catch (error) {
     throw error instanceof InvalidArgumentError ? new UsageError(`${flag}: ${error.message}`) : error;
   }

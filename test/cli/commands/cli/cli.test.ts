@@ -51,7 +51,7 @@ describe('raftkv cli keys', () => {
       '--config',
       await writeConfig(await closedPort(1)),
     ]);
-    expect([code, stderr]).toEqual([1, expect.stringContaining('Run `raftkv status`')]);
+    expect([code, stderr]).toEqual([69, expect.stringContaining('Run `raftkv status`')]);
     expect(stderr).not.toContain('--from');
   });
 });
@@ -67,21 +67,21 @@ describe('a raftkv cli transaction', () => {
   }
 
   it.each([
-    'set b Spring sale',
-    'sett b 1',
-    'set b 1 --ttl soon',
-    'set b 1 --unknown',
-    'set b --file /nonexistent/file',
-    'set "a key" 1',
-    'get "a key"',
-    'incr a',
-    'add a y',
-    'touch a',
-    'begin',
-    'commit now',
-  ])('is aborted by the failed line `%s`, and skips the lines up to `commit`', async (line) => {
+    ['set b Spring sale', 2],
+    ['sett b 1', 2],
+    ['set b 1 --ttl soon', 2],
+    ['set b 1 --unknown', 2],
+    ['set b --file /nonexistent/file', 65],
+    ['set "a key" 1', 65],
+    ['get "a key"', 65],
+    ['incr a', 2],
+    ['add a y', 1],
+    ['touch a', 2],
+    ['begin', 2],
+    ['commit now', 2],
+  ])('is aborted by the failed line `%s`, and skips the lines up to `commit`', async (line, exitCode) => {
     const { code, stdout, stderr, keys } = await run('begin', 'set a x', line, 'set c 1', 'commit', 'set after 1');
-    expect([code, keys]).toEqual([1, ['after']]);
+    expect([code, keys]).toEqual([exitCode, ['after']]);
     expect(stdout).not.toContain('committed');
     expect(stderr).toContain('nothing was changed, because a line of the transaction failed');
   });
@@ -92,11 +92,11 @@ describe('a raftkv cli transaction', () => {
   });
 
   it('is aborted by an unclosed quote', async () => {
-    expect(await run('begin', 'set a 1', 'set b "x', 'set c 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+    expect(await run('begin', 'set a 1', 'set b "x', 'set c 1', 'commit')).toMatchObject({ code: 2, keys: [] });
   });
 
   it.each(['begin now', 'begin --unknown'])('skips its lines if `%s` fails', async (line) => {
-    expect(await run(line, 'set a 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+    expect(await run(line, 'set a 1', 'commit')).toMatchObject({ code: 2, keys: [] });
   });
 
   it('does not affect the next transaction, and survives a read that finds nothing', async () => {

@@ -58,7 +58,7 @@ describe('raftkv cli locks', () => {
     await send(takeLock('job'));
     expect((await commandFor([older, port])('cli', 'locks')).stdout).toContain('job');
     const { code, stderr } = await commandFor([older])('cli', 'locks');
-    expect([code, stderr]).toEqual([1, expect.stringMatching(/needs raftkv 1\.2\.0.*Upgrade the nodes/s)]);
+    expect([code, stderr]).toEqual([65, expect.stringMatching(/needs raftkv 1\.2\.0.*Upgrade the nodes/s)]);
   });
 
   it('is suggested for `raftkv locks`', async () => {

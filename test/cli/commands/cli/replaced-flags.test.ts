@@ -44,7 +44,7 @@ describe('in a terminal, raftkv cli', () => {
     await send('set a 80 0 1\r\nx');
     const run = commandFor([await withUsers({ ada: { read: [''] } })], 'ada');
     useTerminal();
-    expect(await run('cli', 'set', 'a', '1')).toMatchObject({ code: 1, stderr: expect.not.stringContaining('flags') });
+    expect(await run('cli', 'set', 'a', '1')).toMatchObject({ code: 65, stderr: expect.not.stringContaining('flags') });
   });
 
   it.each(['stdin', 'stderr'] as const)('neither reads nor warns if %s is redirected', async (stream) => {

@@ -100,13 +100,21 @@ describe('raftkv cli in a script', () => {
       expect(await runCommandInProcess(args)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^\d+\./) });
   });
 
-  it.each(['--ttl 5', '--keep-ttl', '--key-base64', '--file x'])('warns that %s needs a command', async (option) => {
-    const { run } = await serveCluster();
+  it.each(['--ttl 5', '--keep-ttl', '--key-base64', '--file x'])('rejects %s without a command', async (option) => {
+    const { run, replica } = await serveCluster();
     const words = option.split(' ');
-    const warning = { code: 0, stderr: expect.stringContaining(`${words[0]} has no effect`) };
+    const refusal = { code: 2, stderr: expect.stringContaining(`${words[0]} cannot be used`) };
     pipe('set a 1');
-    expect(await run('cli', ...words)).toMatchObject(warning);
-    expect(await run('cli', 'help', ...words)).toMatchObject(warning);
+    expect(await run('cli', ...words)).toMatchObject(refusal);
+    expect(await run('cli', 'help', ...words)).toMatchObject(refusal);
+    expect(replica.get('a')).toBeFalsy();
+  });
+
+  it.each(['cli help set get', 'cli follow a --'])('rejects `%s`, of which a part would be dropped', async (line) => {
+    expect(await runCommandInProcess(line.split(' '))).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('usage:'),
+    });
   });
 
   it.each(['cli get a --exact', 'cli --exact', 'cli follow --exact', 'cli follow a true', 'lock a true'])(
@@ -131,7 +139,7 @@ describe('a piped script', () => {
   ])('skips the writes from %s to %s', async (start, end) => {
     const { run } = await serveCluster();
     pipe(`set paid:7 yes\n${start}\nadd paid:7 yes\nincr balance 100\n${end}\nset after 1\n`);
-    expect(await run('cli')).toMatchObject({ code: 1, stderr: expect.stringContaining('incr was skipped') });
+    expect(await run('cli')).toMatchObject({ code: 2, stderr: expect.stringContaining('incr was skipped') });
     expect((await run('cli', 'keys')).stdout).toBe('after\npaid:7\n');
   });
 
@@ -139,7 +147,7 @@ describe('a piped script', () => {
     const { run } = await serveCluster();
     pipe(Buffer.from('set a 1\nset name:Müller 1\nbegin\nset b "x\nMöller"\nset c 1\ncommit\n', 'latin1'));
     const stderr = expect.stringMatching(/line 2 is not valid UTF-8[\s\S]*line 5 is not valid UTF-8/);
-    expect(await run('cli')).toMatchObject({ code: 1, stderr });
+    expect(await run('cli')).toMatchObject({ code: 2, stderr });
     expect((await run('cli', 'keys')).stdout).toBe('a\n');
   });
 
@@ -156,7 +164,7 @@ describe('a piped script', () => {
   it('names the line from which an unclosed quote has kept it from running', async () => {
     const { run } = await serveCluster();
     pipe('set a "1\n2"\nset b "3\nset c 4\n');
-    expect(await run('cli')).toMatchObject({ code: 1, stderr: expect.stringContaining('from line 3 on') });
+    expect(await run('cli')).toMatchObject({ code: 2, stderr: expect.stringContaining('from line 3 on') });
   });
 
   it('may have a byte-order mark and U+FFFD', async () => {
@@ -168,26 +176,27 @@ describe('a piped script', () => {
 
 it('raftkv cli --json prints an outage as JSON', async () => {
   const { code, stdout } = await commandFor([closedPort()])('cli', '--json', 'keys');
-  expect([code, JSON.parse(stdout)]).toMatchObject([1, { code: expect.any(String), error: expect.any(String) }]);
+  expect([code, JSON.parse(stdout)]).toMatchObject([69, { code: expect.any(String), error: expect.any(String) }]);
 });
 
-describe('raftkv cli --detailed-exit-codes', () => {
+describe('the exit code of raftkv cli', () => {
   it.each([
-    ['get a', 1, 1],
-    ['oops', 1, 2],
-    ['set a x\nincr a', 1, 65],
-    ['set a x\nbegin\nadd a y\nset b 1\ncommit', 1, 1],
-    ['begin\nabort', 0, 1],
-  ])('changes the code of %j from %i to %i', async (input, plain, detailed) => {
+    ['get a', 1],
+    ['oops', 2],
+    ['--ttl 5', 2],
+    ['set a x\nincr a', 65],
+    ['set a x\nbegin\nadd a y\nset b 1\ncommit', 1],
+    ['begin\nabort', 1],
+  ])('for %j is %i, with or without --detailed-exit-codes', async (input, code) => {
     const { run } = await serveCluster();
     pipe(input);
-    expect((await run('cli')).code).toBe(plain);
+    expect((await run('cli')).code).toBe(code);
     pipe(input);
-    expect((await run('cli', '--detailed-exit-codes')).code).toBe(detailed);
+    expect((await run('cli', '--detailed-exit-codes')).code).toBe(code);
   });
 
   it('exits with 69 if the cluster is down', async () => {
-    expect((await commandFor([closedPort()])('cli', '--detailed-exit-codes', 'keys')).code).toBe(69);
+    expect((await commandFor([closedPort()])('cli', 'keys')).code).toBe(69);
   });
 
   it('exits with 76 if the response to a write is lost', { tags: 'long' }, async () => {
@@ -197,6 +206,6 @@ describe('raftkv cli --detailed-exit-codes', () => {
       socket.destroy();
       return '';
     });
-    expect((await commandFor([port])('cli', '--detailed-exit-codes', 'delete', 'a')).code).toBe(76);
+    expect((await commandFor([port])('cli', 'delete', 'a')).code).toBe(76);
   });
 });

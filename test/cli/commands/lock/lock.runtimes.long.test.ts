@@ -109,6 +109,11 @@ describe('raftkv lock', () => {
     ]);
   });
 
+  it.runIf(process.platform === 'linux')('runs no command with an argument that is not UTF-8', async () => {
+    const result = await machine.run(`raftkv lock ${key} -- echo "$(printf 'caf\\351')"`);
+    expect(result).toEqual([2, expect.stringContaining('is not UTF-8')]);
+  });
+
   it.runIf(process.platform === 'linux')('stores nothing under an argument that is not UTF-8', async () => {
     const result = await machine.run(`raftkv lock ${key} -- sh -c 'raftkv cli set "$(printf "M\\374ller")" 1'`);
     expect(result).toEqual([2, expect.stringContaining('is not UTF-8')]);
