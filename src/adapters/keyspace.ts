@@ -26,7 +26,7 @@ export type Write = { readonly value: string | null; readonly options: WriteOpti
 
 /** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
 export interface Keyspace {
-  /** The prefix as it appears in the cluster, including the client's `keyPrefix`. */
+  /** What all keys start with in the cluster, including the client's `keyPrefix`. */
   readonly fullPrefix: string;
   keyOf(name: string): string;
   get(name: string): Promise<Item | null>;
@@ -179,7 +179,7 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
     DIGEST_SUFFIX.test(key) ? null : key.slice(base.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent);
 
   return {
-    fullPrefix,
+    fullPrefix: fullPrefix + section,
     keyOf,
     nameInKey,
     /** The key prefix shared by all names that start with `namePrefix`. If truncated, it also matches other names. */

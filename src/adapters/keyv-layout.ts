@@ -9,6 +9,7 @@
 import type { Client, Item } from '../client/main.ts';
 import { allWrites, runMultiStep } from '../client/multi-step.ts';
 import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
+import type { KeyvUsage } from './keyv-usage.ts';
 
 export interface NamespaceLayout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
   entries(namespace: string | undefined): AsyncGenerator<readonly [key: string, item: Item]>;
@@ -21,14 +22,6 @@ export interface LayoutOptions {
   readonly separator: string;
   /** Whether a Keyv without a namespace lists and clears the items of all namespaces. */
   readonly noNamespaceAffectsAll: boolean;
-}
-
-/** What a store knows about the Keyv instances that use it. */
-interface KeyvUsage {
-  /** Only Keyv 5 reports it. */
-  readonly namespace: string | undefined;
-  /** Whether Keyv instances with different namespaces use the store. */
-  readonly isShared: boolean;
 }
 
 /** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
@@ -54,22 +47,30 @@ export function fixedLayout(items: Keyspace, namespace: string, separator: strin
  * may belong to any namespace.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: () => KeyvUsage): NamespaceLayout {
+export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: KeyvUsage): NamespaceLayout {
   const { prefix, separator, noNamespaceAffectsAll } = options;
   const items = openKeyspace(client, prefix);
   const managed = openKeyspace(client, prefix, STORE_MANAGED);
   const managedLayout = (namespace: string) => fixedLayout(managed, namespace, separator);
   /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
   const managedLayoutOf = (key: string): NamespaceLayout | null => {
-    const { namespace, isShared } = usage();
+    const { namespace, isShared } = usage;
+    if (isShared) usage.checkName(toName(key));
     return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : managedLayout(namespace);
   };
   // The same rule as in Keyv's Redis store.
   const hasNoNamespace = (name: string) => !name.includes(separator);
+  /** Selects the names that a Keyv lists and clears among those that start with its namespace. */
+  const filterOf = async (namespace: string | undefined) => {
+    const isOwn = await usage.ownNamesOf(namespace);
+    if (namespace) return isOwn;
+    return noNamespaceAffectsAll ? undefined : (name: string) => hasNoNamespace(name) && (isOwn?.(name) ?? true);
+  };
 
   return {
     async get(key) {
-      const [plain, own] = await Promise.all([items.get(key), managedLayoutOf(key)?.get(key)]);
+      const layout = managedLayoutOf(key);
+      const [plain, own] = await Promise.all([items.get(key), layout?.get(key)]);
       return own ?? plain;
     },
     async set(key, value, options) {
@@ -87,18 +88,17 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: ()
       return (await allWrites([items.delete(key), own.delete(key)])).includes(true);
     },
     async *entries(namespace) {
-      if (!namespace) {
-        for await (const entry of items.entries('')) if (noNamespaceAffectsAll || hasNoNamespace(entry[0])) yield entry;
-        return;
-      }
-      yield* items.entries(`${namespace}:`);
-      yield* managedLayout(namespace).entries(namespace);
+      const filter = await filterOf(namespace);
+      for await (const entry of items.entries(namespace ? `${namespace}:` : ''))
+        if (filter?.(entry[0]) ?? true) yield entry;
+      if (namespace) yield* managedLayout(namespace).entries(namespace);
     },
     // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
     async clear() {
-      const { namespace } = usage();
-      if (!namespace) return items.clear('', noNamespaceAffectsAll ? undefined : hasNoNamespace);
-      await allWrites([items.clear(`${namespace}:`), managedLayout(namespace).clear()]);
+      const { namespace } = usage;
+      const filter = await filterOf(namespace);
+      if (!namespace) return items.clear('', filter);
+      await allWrites([items.clear(`${namespace}:`, filter), managedLayout(namespace).clear()]);
     },
   };
 }

@@ -11,6 +11,7 @@ import { allWrites } from '../client/multi-step.ts';
 import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
+import { KeyvUsage } from './keyv-usage.ts';
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
   /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
@@ -63,15 +64,10 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   checkOptions(options, OPTION_RULES);
   const { prefix = 'keyv:', namespace, keyPrefixSeparator: separator = '::' } = options;
   const { noNamespaceAffectsAll = false, throwOnErrors = true } = options;
-  let hasKeyv = false;
-  const earlierNamespaces = new Set<string | undefined>();
-  const isShared = () => [...earlierNamespaces].some((earlier) => earlier !== store.namespace);
+  const usage = new KeyvUsage(client, prefix, () => store.namespace);
   const layout: NamespaceLayout = namespace
     ? fixedLayout(openKeyspace(client, prefix), namespace, separator)
-    : layoutFromKeyv(client, { prefix, separator, noNamespaceAffectsAll }, () => ({
-        namespace: store.namespace,
-        isShared: isShared(),
-      }));
+    : layoutFromKeyv(client, { prefix, separator, noNamespaceAffectsAll }, usage);
   const events = new EventEmitter().setMaxListeners(0);
   const report = (error: unknown) => {
     try {
@@ -111,8 +107,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     // Each Keyv calls this once, before it assigns its namespace.
     on(event, listener) {
       events.on(event, listener);
-      if (hasKeyv) earlierNamespaces.add(store.namespace);
-      hasKeyv = true;
+      usage.noteListener('namespace' in store);
       return store;
     },
     async get<Value>(key: string) {

@@ -1,15 +1,24 @@
 /**
  * The rate-limit store (`raftkv/rate-limit`). Each visitor has one counter, which is created by the first hit
  * and whose TTL is the window. `incr` does not return the TTL, so reset times are read separately and cached.
+ *
+ * Limiters that share a counter reset each other, so the default keys contain the window and the limit, which are the
+ * same in every process: `limit:%/60000/100:visitor`. Version 1 counted in `limit:visitor`. Such a count is added until
+ * it expires, or an upgrade would give every visitor a new allowance.
  */
+import { RaftkvError } from '../base/errors.ts';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
 import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
+import { listKeys } from '../client/wrappers.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
 
 /** The default of express-rate-limit. */
 const DEFAULT_WINDOW_MS = 60_000;
+const DEFAULT_PREFIX = 'limit:';
+/** A keyspace escapes `%` in names, so no visitor's name can address another limiter's counter. */
+const SECTION_MARK = '%/';
 
 type Awaitable<Value> = Value | Promise<Value>;
 type HitCount = { totalHits: number; resetTime: Date | undefined };
@@ -42,22 +51,39 @@ const SIGNATURES: Signatures<Omit<RateLimitStore, 'shutdown'>> = {
 interface Window {
   hits: number;
   readonly resetMs: number;
+  /** The count under the key of version 1. Once it is 0, it is not read again in this window. */
+  inheritedHits?: number;
+}
+
+/** Frameworks pass all of their options to `init`. Their `limit` may be a function. */
+interface Policy {
+  readonly windowMs: number;
+  readonly limit?: unknown;
+}
+
+function sectionOf({ windowMs, limit }: Policy): string {
+  return `${SECTION_MARK}${windowMs}${typeof limit === 'number' ? `/${limit}` : ''}:`;
 }
 
 /**
- * Returns a store for one rate limiter of any framework. Give each limiter its own `prefix` (default: `limit:`), or
- * they share their counters.
+ * Returns a store for one rate limiter of any framework. Limiters share their counters if they have the same `prefix`,
+ * or none and the same window and limit.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function rateLimitStore(client: Client, options: RateLimitStoreOptions = {}): RateLimitStore {
   checkUnused('rateLimitStore', 2, arguments);
   checkOptions(options, KEYSPACE_RULES);
-  const { prefix = 'limit:' } = options;
-  const items = openKeyspace(client, prefix);
+  const { prefix } = options;
+  const openCounters = (policy: Policy) =>
+    prefix === undefined ? openKeyspace(client, DEFAULT_PREFIX, sectionOf(policy)) : openKeyspace(client, prefix);
+  const inherited = prefix === undefined ? openKeyspace(client, DEFAULT_PREFIX) : undefined;
+  let items = openCounters({ windowMs: DEFAULT_WINDOW_MS });
   let windowTtl = ttlOptions(DEFAULT_WINDOW_MS);
+  let givenWindowMs: number | undefined;
   /** By key, oldest first. */
   const windows = new Map<string, Window>();
 
+  const hitsOf = (item: Item | null | undefined) => Number(item?.value ?? 0);
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
   /** Returns the reset time. A counter that someone has set without a TTL would otherwise block its visitor forever. */
   const ensureWindow = async (key: string, item: Item | null) => {
@@ -92,32 +118,62 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
     cached.hits = hits;
     return { ...cached };
   };
+  const countAllHits = async (name: string, track: TrackWrite): Promise<HitCount> => {
+    const key = items.keyOf(name);
+    const reading = windows.get(key)?.inheritedHits === 0 ? undefined : inherited?.get(name);
+    const [inheritedItem, { hits, resetMs }] = await Promise.all([reading, countHit(key, track)]);
+    const inheritedHits = hitsOf(inheritedItem);
+    const window = windows.get(key);
+    if (window !== undefined) window.inheritedHits = inheritedHits;
+    return { totalHits: hits + inheritedHits, resetTime: new Date(resetMs) };
+  };
+  const clearInherited = async (track: TrackWrite) => {
+    for await (const key of listKeys(client, DEFAULT_PREFIX))
+      if (!key.startsWith(DEFAULT_PREFIX + SECTION_MARK)) await track(client.delete(key));
+  };
 
-  return checkMethods<RateLimitStore>('rateLimitStore', SIGNATURES, {
+  const store: RateLimitStore = {
     // express-rate-limit compares prefixes to detect a request that is counted twice.
     prefix: items.fullPrefix,
     localKeys: false,
-    init({ windowMs }) {
-      windowTtl = ttlOptions(windowMs);
+    init(policy) {
+      const { windowMs } = policy;
+      const earlierMs = givenWindowMs ?? windowMs;
+      // express-rate-limit only logs the error below. With the longer window, neither limiter lets too much through.
+      if (windowMs >= earlierMs) {
+        givenWindowMs = windowMs;
+        windowTtl = ttlOptions(windowMs);
+        items = openCounters(policy);
+        store.prefix = items.fullPrefix;
+      }
+      if (windowMs === earlierMs) return;
+      const message = `one store cannot count windows of both ${earlierMs} ms and ${windowMs} ms`;
+      throw new RaftkvError('REQUEST_INVALID', message, 'Call rateLimitStore once for each limiter.');
     },
     async get(key) {
-      const item = await items.get(key);
-      return item === null ? undefined : { totalHits: Number(item.value), resetTime: new Date(resetTimeOf(item)) };
+      const [own, inheritedItem] = await Promise.all([items.get(key), inherited?.get(key)]);
+      const item = own ?? inheritedItem;
+      if (!item) return undefined;
+      return { totalHits: hitsOf(own) + hitsOf(inheritedItem), resetTime: new Date(resetTimeOf(item)) };
     },
-    async increment(key) {
-      const { hits, resetMs } = await runMultiStep((track) => countHit(items.keyOf(key), track));
-      return { totalHits: hits, resetTime: new Date(resetMs) };
-    },
+    increment: async (key) => runMultiStep((track) => countAllHits(key, track)),
     async decrement(key) {
       await client.incr(items.keyOf(key), -1, windowTtl);
     },
     async resetKey(key) {
       windows.delete(items.keyOf(key));
-      await items.delete(key);
+      await runMultiStep(async (track) => {
+        const [inheritedItem] = await Promise.all([inherited?.get(key), track(items.delete(key))]);
+        if (inheritedItem) await inherited?.delete(key);
+      });
     },
     async resetAll() {
       windows.clear();
-      await items.clear('');
+      await runMultiStep(async (track) => {
+        await track(items.clear(''));
+        if (inherited) await clearInherited(track);
+      });
     },
-  });
+  };
+  return checkMethods('rateLimitStore', SIGNATURES, store);
 }

@@ -44,8 +44,7 @@ export interface SessionStoreOptions extends KeyspaceOptions {
   readonly disableTouch?: boolean | undefined;
   /**
    * Renew an unchanged session only if its last renewal is this many seconds old, or half of its lifetime if that is
-   * less. An idle session may end that much earlier. By default, every request renews it. With this option, a slow
-   * request that changes a session also cannot bring it back after it was destroyed.
+   * less. An idle session may end that much earlier. By default, every request renews it.
    */
   readonly touchAfter?: number | undefined;
   /** Default: `JSON`. */
@@ -77,6 +76,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
   const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
+  /** The id under which a request has stored its new session. */
+  const createdIds = new WeakMap<object, string>();
   const latestReads = new LatestReads();
   const queue = createSessionQueue(items, latestReads, internalsOf(client) !== undefined);
 
@@ -185,16 +186,16 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const origin = origins.get(data);
       const read = origin?.read;
       const isLoaded = read?.id === id && data instanceof session.Session;
-      const wasExpired = isLoaded && lifetimeMs(data) <= 0;
       const hasOwnDate = origin && (origin.hasOwnDate || !isSameMaxAge(origin.cookie, cookieSettingsOf(data)));
-      const isRenewal = isLoaded && !hasOwnDate && (wasExpired || !isFromLoad(data));
+      const isRenewal = isLoaded && !hasOwnDate && (lifetimeMs(data) <= 0 || !isFromLoad(data));
       const write = writeOf(isRenewal ? withRenewedCookie(data) : data);
       track(data, read && { ...read, item: null }, hasOwnDate);
-      if (!isLoaded || write === DELETION || (touchAfter === 0 && !wasExpired))
-        return void (await queue.save(id, write));
-      // A missing session that cannot have expired was destroyed, and must not return.
-      const mayCreate = () => !wasExpired && read.endMs - TTL_ROUNDING_MS <= Date.now();
-      await queue.save(id, async (stored) => (stored || mayCreate() ? write : null), read.item);
+      if (write === DELETION) return void (await queue.save(id, write));
+      // A session that has gone missing must not return. Even if it was due to expire, a logout may have come first.
+      if (isLoaded || createdIds.get(data) === id)
+        return void (await queue.save(id, async (stored) => stored && write, isLoaded ? read.item : null));
+      await queue.save(id, write);
+      if (data instanceof session.Session && data.id === id) createdIds.set(data, id);
     },
     async compareAndSet(id: string, generation: string, data: SessionData) {
       const ms = lifetimeMs(data);

@@ -161,3 +161,42 @@ it('emits one error per call instead of rejecting with throwOnErrors: false', as
   expect(writes).toEqual([false, false, false, undefined]);
   expect(codes).toEqual(Array(8).fill('NOT_DONE'));
 });
+
+it('refuses to clear or list through a store that Keyv instances with different namespaces share', async () => {
+  const client = await newLibraryClient();
+  const store = keyvStore(client);
+  const open = (namespace: string) => new Keyv({ store, namespace, throwOnErrors: true });
+  const [pages, carts] = [open('pages'), open('carts')];
+  await Promise.all([pages.set('1', 'home'), carts.set('1', 'tea')]);
+  await expect(pages.clear()).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  await expect(entriesOf(pages)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  expect([await pages.get('1'), await carts.get('1')]).toEqual(['home', 'tea']);
+});
+
+it('refuses a key whose namespace a shared store cannot know', async () => {
+  const { open, users } = await newUnprefixed();
+  const orders = open('orders', users.store);
+  await expect(orders.set('1', 'tea')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  await expect(users.get('1')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+});
+
+it('clears through a store that had a listener before its Keyv', async () => {
+  const store = keyvStore(await newLibraryClient());
+  store.on('error', () => {});
+  const users = new Keyv({ store, namespace: 'users', throwOnErrors: true });
+  await users.set('1', 'Ada');
+  await users.clear();
+  expect(await users.get('1')).toBeUndefined();
+});
+
+it.each(['', 'users'])('leaves the items of a nested namespace to its own Keyv, in namespace "%s"', async (outer) => {
+  const client = await newLibraryClient();
+  const open = (namespace: string) => new Keyv({ store: keyvStore(client), namespace, throwOnErrors: true });
+  const [users, carts] = [open(outer), open('users:carts')];
+  await Promise.all([users.set('1', 'Ada'), carts.set('1', 'tea')]);
+  expect(Object.values(Object(await entriesOf(users)))).toEqual(['Ada']);
+  await users.clear();
+  expect([await users.get('1'), await carts.get('1')]).toEqual([undefined, 'tea']);
+  await carts.clear();
+  expect(await carts.get('1')).toBeUndefined();
+});

@@ -4,7 +4,7 @@ import express, { type RequestHandler } from 'express';
 import { rateLimit, type Store } from 'express-rate-limit';
 import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { type RateLimitStore, rateLimitStore } from '../../src/adapters/rate-limit.ts';
-import { connect } from '../../src/client/main.ts';
+import { type Client, connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { closedPort } from '../support/closed-port.ts';
 import { freezeWallClock } from '../support/frozen-wall-clock.ts';
@@ -146,4 +146,56 @@ it("has a type that is interchangeable with express-rate-limit's", () => {
   expectTypeOf(rateLimitStore).returns.toExtend<Store>();
   expectTypeOf<Store>().toExtend<RateLimitStore>();
   expectTypeOf<keyof Store>().toEqualTypeOf<keyof RateLimitStore>();
+});
+
+function openDefault(client: Client, options: { windowMs: number; limit?: number }) {
+  const store = rateLimitStore(client);
+  rateLimit({ ...options, store });
+  return store;
+}
+
+it('keeps default limiters apart unless their windows and limits are equal', async () => {
+  freezeWallClock();
+  const client = await newLibraryClient();
+  const perSecond = openDefault(client, { windowMs: 1_000, limit: 3 });
+  const pages = openDefault(client, { windowMs: 3_600_000, limit: 100 });
+  const openLogins = () => openDefault(client, { windowMs: 3_600_000, limit: 3 });
+  for (const store of [perSecond, pages, openLogins()]) await store.increment('ada');
+  await pages.resetKey('ada');
+  await perSecond.resetAll?.();
+  expect(await openLogins().increment('ada')).toEqual({ totalHits: 2, resetTime: new Date(Date.now() + 3_600_000) });
+});
+
+it('does not let express-rate-limit mistake two default limiters for a double count', async () => {
+  const client = await newLibraryClient();
+  const logged = vi.spyOn(console, 'error');
+  const limiters = [1_000, 60_000].map((windowMs) => rateLimit({ windowMs, limit: 1, store: rateLimitStore(client) }));
+  expect(await statusBehind(...limiters)).toBe(200);
+  expect(logged).not.toHaveBeenCalled();
+});
+
+it('adds a running count of version 1 to that of a default limiter, until it ends or is reset', async () => {
+  const client = await newLibraryClient();
+  const store = openDefault(client, { windowMs: 3_600_000 });
+  for (const name of ['ada', 'bob', 'eve']) await client.incr(`limit:${name}`, 2, { ttlSeconds: 600 });
+  const hit = async (name: string) => (await store.increment(name)).totalHits;
+  expect((await store.get?.('ada'))?.totalHits).toBe(2);
+  expect([await hit('ada'), await hit('ada')]).toEqual([3, 4]);
+  await client.delete('limit:ada');
+  expect(await hit('ada')).toBe(3);
+  await store.resetKey('bob');
+  expect(await hit('bob')).toBe(1);
+  await store.resetAll?.();
+  expect(await hit('eve')).toBe(1);
+});
+
+it.each([
+  [1_000, 3_600_000],
+  [3_600_000, 1_000],
+])('refuses a window of %i ms and then %i ms for one store, and keeps the longer', async (first, windowMs) => {
+  const { client, store } = await newStore(first);
+  store.init?.({ windowMs: first });
+  expect(() => store.init?.({ windowMs })).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
+  await store.increment('ada');
+  expect((await client.getItem('login:ada'))?.ttlSeconds).toBeGreaterThan(3_000);
 });

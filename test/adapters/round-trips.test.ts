@@ -67,6 +67,15 @@ describe('sessions', () => {
     },
   );
 
+  it('cost a read and a write per Express request that changes its session', async () => {
+    const { client, costOf } = await newMeteredClient();
+    const store = sessionStore(client);
+    await store.set('id', { cookie: cookie() });
+    const load = () => new Promise<SessionData>((resolve) => store.load('id', (_, data) => data && resolve(data)));
+    const change = async () => store.set('id', Object.assign(await load(), { cart: 'tea' }));
+    expect(await costOf(change)).toEqual({ roundTrips: 2, writes: 1 });
+  });
+
   it('pipeline the plain saves of one session', async () => {
     const { client, costOf } = await newMeteredClient();
     const store = sessionStore(client);

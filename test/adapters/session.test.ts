@@ -114,6 +114,12 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
     response.end();
   });
   app.get('/logout', (request, response) => request.session.destroy(() => response.end()));
+  app.get('/regenerate', (request, response) =>
+    request.session.regenerate(() => {
+      Object.assign(request.session, { user: 'grace' });
+      response.end();
+    }),
+  );
   app.get('/slow', (request, response) => {
     Object.assign(request.session, request.query);
     slow.finish = () => response.end();
@@ -145,9 +151,9 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
   return { ...clocked, request, startSlowRequest };
 }
 
-describe('a slow request that changes a session, with touchAfter', () => {
+describe.each([{}, { touchAfter: 10 }])('a slow request that changes a session, with %j', (options) => {
   it.each(['/logout', '/max-age/0'])('does not bring it back after %s', async (path) => {
-    const { request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const { request, startSlowRequest } = await newApp(MINUTE_MS, options);
     const finishSlowRequest = await startSlowRequest('cart=tea');
     await request(path);
     await finishSlowRequest();
@@ -155,7 +161,7 @@ describe('a slow request that changes a session, with touchAfter', () => {
   });
 
   it('is saved with a single write', async () => {
-    const { replica, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const { replica, request, startSlowRequest } = await newApp(MINUTE_MS, options);
     const finishSlowRequest = await startSlowRequest('user=grace');
     replica.proposals = [];
     await finishSlowRequest();
@@ -163,33 +169,49 @@ describe('a slow request that changes a session, with touchAfter', () => {
   });
 
   it('is saved although another request has changed the session', async () => {
-    const { store, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+    const { store, request, startSlowRequest } = await newApp(MINUTE_MS, options);
     const finishSlowRequest = await startSlowRequest('user=grace');
     await store.set('id', dataOf(MINUTE_MS, { user: 'alan' }));
     await finishSlowRequest();
     expect(await request()).toBe('grace');
   });
 
-  it('is saved although the session expires while the save is in flight', async () => {
-    const { client, advance, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
+  it('does not bring it back after a logout, although it would have expired meanwhile', async () => {
+    const { advance, request, startSlowRequest } = await newApp(MINUTE_MS, options);
     advance(55_000);
-    const finishSlowRequest = await startSlowRequest('user=grace');
-    const { cas } = client;
-    vi.spyOn(client, 'cas').mockImplementationOnce((...args) => {
-      advance(10_000);
-      return cas(...args);
-    });
+    const finishSlowRequest = await startSlowRequest('cart=tea');
+    await request('/logout');
+    advance(10_000);
     await finishSlowRequest();
-    expect(await request()).toBe('grace');
+    expect(await request()).toBe('nobody');
   });
 
-  it('is saved although the session has expired meanwhile', async () => {
-    const { advance, request, startSlowRequest } = await newApp(MINUTE_MS, { touchAfter: 10 });
-    const finishSlowRequest = await startSlowRequest('user=grace');
-    advance(2 * MINUTE_MS);
-    await finishSlowRequest();
-    expect(await request()).toBe('grace');
+  it('does not bring it back after a logout, if the request has created it', async () => {
+    const { store } = await newClockedStore(options);
+    const created = store.createSession({ sessionID: 'id' } as express.Request, dataOf(MINUTE_MS));
+    await store.set('id', created);
+    await store.set('id', Object.assign(created, { user: 'ada' }));
+    expect(await store.get('id')).toMatchObject({ user: 'ada' });
+    await store.destroy('id');
+    await store.set('id', created);
+    expect(await store.get('id')).toBeNull();
   });
+});
+
+it('stores a regenerated session, even under the same id', async () => {
+  const { request } = await newApp();
+  await request('/regenerate');
+  expect(await request()).toBe('grace');
+});
+
+it('lets an application restore a destroyed session from plain data, or copy one to another id', async () => {
+  const { store } = await newClockedStore();
+  await store.set('id', dataOf(MINUTE_MS, { user: 'ada' }));
+  const plain = (await store.get('id')) as SessionData;
+  const loaded = await new Promise<SessionData>((resolve) => store.load('id', (_, data) => data && resolve(data)));
+  await store.destroy('id');
+  await Promise.all([store.set('id', plain), store.set('copy', loaded)]);
+  expect(await store.all()).toMatchObject({ id: { user: 'ada' }, copy: { user: 'ada' } });
 });
 
 describe.each([{}, { touchAfter: 10 }])('a stream that outlasts its cookie and then saves, with %j', (options) => {

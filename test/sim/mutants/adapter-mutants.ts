@@ -76,10 +76,10 @@ export const adapterMutants: readonly Mutant[] = [
   },
   {
     name: 'slow-request-undoes-logout',
-    fault: "saves an Express request's session unconditionally although touchAfter is set",
+    fault: "saves an Express request's session unconditionally",
     file: 'adapters/session-storage.ts',
-    find: '(touchAfter === 0 && !wasExpired)',
-    replace: '!wasExpired',
+    find: 'async (stored) => stored && write',
+    replace: 'write',
     applications: true,
   },
   {
@@ -131,11 +131,11 @@ export const adapterMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'expired-request-undoes-logout',
-    fault: 'brings a session back for a request that has outlasted its cookie',
+    name: 'creating-request-undoes-logout',
+    fault: 'brings a session back for the request that has created it',
     file: 'adapters/session-storage.ts',
-    find: 'isLoaded && lifetimeMs(data) <= 0',
-    replace: 'false',
+    find: 'isLoaded || createdIds.get(data) === id',
+    replace: 'isLoaded',
     test: 'test/adapters/session.test.ts',
   },
   {

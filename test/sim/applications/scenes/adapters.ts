@@ -44,7 +44,7 @@ export const adapterScripts: Scripts = {
     await Promise.all([mine.increment('a'), mine.increment('b'), mine.increment('b'), mine.decrement('c')]);
     await mine.decrement('b');
     s.equal('the hits', [(await mine.get?.('b'))?.totalHits, await mine.get?.('d')], [1, undefined]);
-    s.between('the TTL after an early decrement', (await s.ttlOf('limit:c')) ?? 0, 59, 60);
+    s.between('the TTL after an early decrement', (await s.ttlOf('limit:%/60000:c')) ?? 0, 59, 60);
     await s.sleep(500);
     await s.random.pick([mine, theirs]).resetKey('a');
     const { totalHits, resetTime } = await mine.increment('a');

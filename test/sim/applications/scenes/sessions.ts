@@ -197,7 +197,7 @@ export const sessionScripts: Scripts = {
     s.between('the time until the stored date', storedMs - Date.now(), 2_000, 4_000);
   },
 
-  async 'a slow save brings a session back only if the manual says so'(s) {
+  async 'a slow save never brings a session back'(s) {
     for (const [isFastify, touchAfter] of [
       [false, 0],
       [false, 10],
@@ -216,13 +216,13 @@ export const sessionScripts: Scripts = {
       data.step = 1;
       await s.ends('the save', save, isFastify ? 'ENOENT' : 'done');
       if (isFastify) s.equal('the step in Fastify', await stepIn(store), isRegenerated ? 5 : undefined);
-      else s.equal('the step in Express', await stepIn(store), touchAfter > 0 ? undefined : 1);
+      else s.equal('the step in Express', await stepIn(store), undefined);
     }
     const store = sessionStore(s.client, { touchAfter: 10 });
     await store.set(ID, newSession(1_000));
     const { save } = await beginRequest(store);
     await s.sleep(1_100).then(save);
-    s.equal('a session that expired during its request', await stepIn(store), 0);
+    s.equal('a session that expired during its request', await stepIn(store), undefined);
   },
 
   async 'a page view costs two round trips, or one until touchAfter has passed'(s) {

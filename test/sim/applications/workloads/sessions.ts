@@ -190,7 +190,7 @@ export function sessions(stage: Stage): Workload {
       const { random } = app;
       const store = sessionStore(app.client, { touchAfter });
       if (touchAfter > 0) app.loop(1_000, () => viewAfterRenewal(app, store));
-      if (touchAfter > 0 && !isFastify) app.loop(1_000, () => changeDuringLogout(app, store));
+      if (!isFastify) app.loop(1_000, () => changeDuringLogout(app, store));
       const request = () => {
         if (visits.length < 2) return logIn(app, store);
         return random.pick(actions)(app, store, random.pick(visits.slice(-3)));
