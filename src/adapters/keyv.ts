@@ -42,7 +42,7 @@ const OPTION_RULES: OptionRules<KeyvStoreOptions> = {
 };
 
 const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
-  on: 2,
+  on: { count: 2, isSync: true },
   get: 1,
   getMany: 1,
   set: 3,
@@ -52,7 +52,7 @@ const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
   delete: 1,
   deleteMany: 1,
   clear: 0,
-  iterator: 1,
+  iterator: { count: 1, isSync: true },
 };
 
 /**

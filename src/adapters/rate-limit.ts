@@ -39,7 +39,7 @@ export type RateLimitStore = {
 export interface RateLimitStoreOptions extends KeyspaceOptions {}
 
 const SIGNATURES: Signatures<Omit<RateLimitStore, 'shutdown'>> = {
-  init: 1,
+  init: { count: 1, isSync: true },
   get: 1,
   increment: 1,
   decrement: 1,

@@ -1,7 +1,7 @@
 /** The store for express-session and `@fastify/session` (`raftkv/session`), with the options of connect-redis. */
 import session, { type SessionData } from 'express-session';
 import { RaftkvError } from '../base/errors.ts';
-import { BOOLEAN_RULE, checkOptions, type OptionRules, SECONDS_RULE } from '../client/arguments.ts';
+import { BOOLEAN_RULE, checkOptions, describeType, type OptionRules, SECONDS_RULE } from '../client/arguments.ts';
 import type { Client } from '../client/main.ts';
 import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { KEYSPACE_RULES } from './keyspace.ts';
@@ -50,17 +50,18 @@ const OPTION_RULES: OptionRules<SessionStoreOptions> = {
   },
 };
 
+/** A caller that waits for its callback would not notice a rejection, so mistakes are thrown. */
 const SIGNATURES: Partial<Signatures<SessionStore>> = {
-  createSession: 2,
-  get: 2,
-  set: 3,
-  compareAndSet: 4,
-  touch: 3,
-  destroy: 2,
-  all: 1,
-  ids: 1,
-  length: 1,
-  clear: 1,
+  createSession: { count: 2, isSync: true },
+  get: { count: 2, isSync: true },
+  set: { count: 3, isSync: true },
+  compareAndSet: { count: 4, isSync: true },
+  touch: { count: 3, isSync: true },
+  destroy: { count: 2, isSync: true },
+  all: { count: 1, isSync: true },
+  ids: { count: 1, isSync: true },
+  length: { count: 1, isSync: true },
+  clear: { count: 1, isSync: true },
 };
 
 /**
@@ -79,31 +80,31 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
       return sessions.track(super.createSession(...args), args[1]);
     }
     get(id: string, callback?: Callback<SessionData | null>) {
-      return withCallback(sessions.get(id), callback);
+      return withCallback(() => sessions.get(id), callback);
     }
     set(id: string, data: SessionData, callback?: Callback) {
-      return withCallback(sessions.set(id, data), callback);
+      return withCallback(() => sessions.set(id, data), callback);
     }
     compareAndSet(id: string, generation: string, data: SessionData, callback?: Callback) {
-      return withCallback(sessions.compareAndSet(id, generation, data), callback);
+      return withCallback(() => sessions.compareAndSet(id, generation, data), callback);
     }
     override touch(id: string, data: SessionData, callback?: Callback) {
-      return withCallback(sessions.touch(id, data), callback);
+      return withCallback(() => sessions.touch(id, data), callback);
     }
     destroy(id: string, callback?: Callback) {
-      return withCallback(sessions.destroy(id), callback);
+      return withCallback(() => sessions.destroy(id), callback);
     }
     override all(callback?: Callback<Record<string, SessionData>>) {
-      return withCallback(sessions.all(), callback);
+      return withCallback(() => sessions.all(), callback);
     }
     ids(callback?: Callback<string[]>) {
-      return withCallback(sessions.ids(), callback);
+      return withCallback(() => sessions.ids(), callback);
     }
     override length(callback?: Callback<number>) {
-      return withCallback(sessions.count(), callback);
+      return withCallback(() => sessions.count(), callback);
     }
     override clear(callback?: Callback) {
-      return withCallback(sessions.clear(), callback);
+      return withCallback(() => sessions.clear(), callback);
     }
   }
   checkMethods('sessionStore', SIGNATURES, RaftkvStore.prototype);
@@ -111,7 +112,12 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
 }
 
 /** Attaches a callback even if none is given, so that ignoring the result never causes an unhandled rejection. */
-function withCallback<Result>(result: Promise<Result>, callback: Callback<Result> = () => {}): Promise<Result> {
+function withCallback<Result>(call: () => Promise<Result>, callback: Callback<Result> = () => {}): Promise<Result> {
+  if (typeof callback !== 'function') {
+    const message = `the callback must be a function, not ${describeType(callback)}`;
+    throw new RaftkvError('REQUEST_INVALID', message, 'Pass options to sessionStore, because its methods take none.');
+  }
+  const result = call();
   // Not in the next tick: Node.js would send the response in two packets, because express-session holds back its last
   // byte until `touch` has called back.
   result

@@ -23,9 +23,11 @@ export interface UnstorageOptions extends KeyspaceOptions, Partial<ConnectOption
   readonly driver?: string | undefined;
 }
 
+type WriteOptions = Pick<UnstorageOptions, 'ttl'> & { readonly ttlSeconds?: unknown };
+
 /** unstorage passes its options to most methods. They are meant for any driver, so unknown ones are no mistake. */
-const SIGNATURES: Signatures<Omit<Driver, 'options' | 'getItems' | 'setItems'>> = {
-  getInstance: 0,
+const SIGNATURES: Signatures<Omit<Driver, 'options' | 'getItems' | 'setItems' | 'dispose'>> = {
+  getInstance: { count: 0, isSync: true },
   hasItem: 2,
   getItem: 2,
   getItemRaw: 2,
@@ -36,7 +38,6 @@ const SIGNATURES: Signatures<Omit<Driver, 'options' | 'getItems' | 'setItems'>> 
   getKeys: 2,
   clear: 2,
   watch: 1,
-  dispose: 'listener',
 };
 
 /**
@@ -54,8 +55,8 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   const client = sharedClient ?? openClient(connection);
   const items = openKeyspace(client, prefix ?? prefixOfBase(base || 'unstorage'));
   const watchers = new Set<AbortController>();
-  const store = async (key: string, value: string | Uint8Array, write?: Pick<UnstorageOptions, 'ttl'>) =>
-    items.set(key, value, cacheTtlOptions((write?.ttl ?? ttlSeconds ?? 0) * 1000));
+  const store = async (key: string, value: string | Uint8Array, write?: WriteOptions) =>
+    items.set(key, value, cacheTtlOptions((itemTtlOf(write) ?? ttlSeconds ?? 0) * 1000));
   // Any read opens the connection. If it fails, the first real call reports the error.
   if (preConnect) items.get('').catch(() => {});
 
@@ -96,6 +97,12 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
       if (sharedClient === undefined) await client.close();
     },
   });
+}
+
+/** Other options may be meant for another driver, but a bare number or the client's `ttlSeconds` is a lost TTL. */
+function itemTtlOf(options: WriteOptions = {}): UnstorageOptions['ttl'] {
+  if (typeof options === 'object' && options?.ttlSeconds === undefined) return options?.ttl;
+  throw new RaftkvError('REQUEST_INVALID', 'unstorage takes a TTL only as the option ttl', 'Pass { ttl: seconds }.');
 }
 
 function rawBytesOf(value: string | ArrayBufferLike | ArrayBufferView): string | Uint8Array {
