@@ -95,6 +95,7 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: Ke
     },
     // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
     async clear() {
+      usage.checkUnshared();
       const { namespace } = usage;
       const filter = await filterOf(namespace);
       if (!namespace) return items.clear('', filter);

@@ -40,6 +40,11 @@ export class KeyvUsage {
     });
   }
 
+  /** @throws RaftkvError REQUEST_INVALID */
+  checkUnshared(): void {
+    if (this.isShared) throw sharedStoreError();
+  }
+
   /** @throws RaftkvError REQUEST_INVALID if the store is shared, and `name` lacks the namespace of its Keyv */
   checkName(name: string): void {
     const isKnown = (namespace: string) => namespace === '' || name.startsWith(`${namespace}:`);
@@ -49,10 +54,8 @@ export class KeyvUsage {
   /**
    * Returns a test for the names that start like those of `namespace`, but belong to no longer namespace that this
    * client uses, as `users:carts:1` does for `users`. Returns undefined if there is no such namespace.
-   * @throws RaftkvError REQUEST_INVALID if the store is shared
    */
   async ownNamesOf(namespace: string | undefined): Promise<((name: string) => boolean) | undefined> {
-    if (this.isShared) throw sharedStoreError();
     // Lets `noteListener` finish for the instances that were only just created.
     await Promise.resolve();
     const own = namespace ? `${this.#prefix}${namespace}:` : this.#prefix;

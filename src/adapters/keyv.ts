@@ -41,7 +41,7 @@ const OPTION_RULES: OptionRules<KeyvStoreOptions> = {
   throwOnErrors: BOOLEAN_RULE,
 };
 
-const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
+const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect' | 'iterator'>> = {
   on: { count: 2, isSync: true },
   get: 1,
   getMany: 1,
@@ -52,8 +52,8 @@ const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
   delete: 1,
   deleteMany: 1,
   clear: 0,
-  iterator: { count: 1, isSync: true },
 };
+const ITERATOR_SIGNATURE = { iterator: { count: 1, isSync: true } } as const;
 
 /**
  * Returns a store for one `Keyv`. The default `prefix` is `keyv:`.
@@ -101,6 +101,17 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     return true;
   };
 
+  /** Keyv 5 keeps the `iterator` that it finds, but passes it the namespace of the store's last Keyv. */
+  const renewIterator = () => {
+    const { iterator } = checkMethods('keyvStore', ITERATOR_SIGNATURE, {
+      async *iterator<Value>(wanted?: string): AsyncGenerator<[string, Value]> {
+        if (store.iterator !== iterator) usage.checkUnshared();
+        for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
+      },
+    });
+    Object.assign(store, { iterator });
+  };
+
   const store: KeyvStoreAdapter = {
     // Keyv 5 offers `iterator` only if it knows the dialect of the store.
     opts: { dialect: 'etcd' },
@@ -108,6 +119,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     on(event, listener) {
       events.on(event, listener);
       usage.noteListener('namespace' in store);
+      renewIterator();
       return store;
     },
     async get<Value>(key: string) {
@@ -131,11 +143,9 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
       return !namespace && 'namespace' in store ? results.includes(true) : (results as unknown as boolean);
     },
     clear: () => orFallback(layout.clear(), undefined),
-    async *iterator<Value>(wanted?: string) {
-      for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
-    },
   };
   if (namespace) claimNamespace(store, namespace, async (entries) => writeEach(entries, set));
+  renewIterator();
   return checkMethods('keyvStore', SIGNATURES, store);
 }
 

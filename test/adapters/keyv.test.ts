@@ -170,6 +170,7 @@ it('refuses to clear or list through a store that Keyv instances with different 
   await Promise.all([pages.set('1', 'home'), carts.set('1', 'tea')]);
   await expect(pages.clear()).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
   await expect(entriesOf(pages)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  expect(await entriesOf(carts)).toEqual({ 1: 'tea' });
   expect([await pages.get('1'), await carts.get('1')]).toEqual(['home', 'tea']);
 });
 

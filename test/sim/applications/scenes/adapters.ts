@@ -52,7 +52,7 @@ export const adapterScripts: Scripts = {
     s.between('the new window', Number(resetTime) - Date.now(), 59_900, 61_000);
     await Promise.all([mine.resetAll?.(), s.other.set('limits', '1')]);
     s.equal('the keys', await storedKeys(s), ['limits']);
-    s.equal('the prefix', mine.prefix, `${s.keyPrefix}limit:`);
+    s.equal('the prefix', mine.prefix, `${s.keyPrefix}limit:%/60000:`);
   },
 
   async 'Keyv stores, lists and clears one namespace'(s) {
