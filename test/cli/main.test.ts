@@ -170,6 +170,7 @@ describe('an invalid command line', () => {
     [['member', 'add'], "missing required argument 'id'"],
     [['member', 'replace', '1'], "missing required argument 'new'"],
     [['member', 'add', '4', '--peer-port', '70000'], 'It must be an integer from 1 to 65535.'],
+    [['log', 'dump', 'x', '--from', '9', '--to', '5'], '--from (9) is greater than --to (5)'],
     [['log', 'dump', 'x', '--from', '0'], 'It must be an integer from 1 to '],
     [['recover', '--force-new-cluster'], "required option '--id <number>' not specified"],
     [['bench', '--mix', 'get=9,put=1'], '"put=1" is not of the form operation=weight, such as get=9'],
