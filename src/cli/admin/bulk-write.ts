@@ -50,7 +50,7 @@ export function readLimits(nodes: readonly ServerAccess[]) {
 
 /**
  * Runs `write` with a signal that the first SIGINT, SIGTERM or SIGHUP aborts, so that the writes in flight can finish
- * and the summary is exact. A second signal exits immediately.
+ * and the summary is exact. The process then dies by that signal, or immediately by a second one.
  * @throws whatever `write` throws, with a remedy if the store or a quota is full
  */
 export async function runBulkWrite<Result>(write: (signal: AbortSignal) => Promise<Result>): Promise<Result> {

@@ -4,6 +4,8 @@ import { ReadStream } from 'node:tty';
 
 /** Opens node:readline's line editor, and corrects it where it would report a line that the user did not enter. */
 
+/** A paste is taken to have ended after this long without a key. */
+export const PASTE_PAUSE_MS = 300;
 const CTRL_C = '\x03';
 /** Ordinary characters in a value, but Node.js 24 ends the line at them. */
 const UNICODE_LINE_BREAK = /^[\u2028\u2029]$/;
@@ -42,6 +44,18 @@ export async function filterTypeahead(input: NodeJS.ReadableStream, filter: (typ
   await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
   const typed: Buffer | null = input.read();
   if (typed !== null) input.unshift(filter(typed));
+}
+
+/** Drops the input that is waiting, and the rest of a paste that is still arriving. */
+export function discardTypeahead(input: NodeJS.ReadableStream): Promise<void> {
+  return new Promise((resolve) => {
+    const postpone = () => timer.refresh();
+    const timer = setTimeout(() => {
+      input.off('data', postpone).pause();
+      resolve();
+    }, PASTE_PAUSE_MS);
+    input.on('data', postpone).resume();
+  });
 }
 
 /** The editor takes Ctrl-C for the rest of an escape sequence if it closely follows Esc. */

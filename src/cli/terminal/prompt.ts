@@ -1,6 +1,7 @@
 import { isatty } from 'node:tty';
 import { createDeferred } from '../../base/abort.ts';
 import { filterTypeahead, openLineEditor } from './line-editor.ts';
+import { deferSignal } from './signals.ts';
 
 /** Reads lines that the user types in a terminal. */
 
@@ -41,6 +42,11 @@ export async function promptForLine(prompt: string, streams = promptStreams()): 
   );
   const { promise: answered, resolve } = createDeferred<string | null>();
   const editor = openLineEditor({ ...streams, prompt }, resolve);
+  // In raw mode, Ctrl-C is only a key, and a loop in the user's shell would continue.
+  editor.on('SIGINT', () => {
+    deferSignal('SIGINT');
+    resolve(null);
+  });
   editor.once('close', () => resolve(null)).prompt();
   const answer = await answered;
   editor.close();

@@ -60,6 +60,8 @@ interface GracefulHandler {
 }
 
 let graceful: GracefulHandler | undefined;
+/** The signal that a command has put off, to finish its writes and print its summary. */
+let deferredSignal: NodeJS.Signals | undefined;
 const cleanups = new Set<() => void>();
 /**
  * The controlling terminal at startup. `detached`: no standard stream uses it, so the process is meant to outlive it,
@@ -78,6 +80,7 @@ export function watchLauncher(): void {
     if (stream.isTTY) stream.on('error', () => requestStop('terminal closed', 'SIGHUP'));
   if (!isSpawned() && isForegroundOfScript(process.env['npm_lifecycle_script'] ?? '', process.argv[2] ?? ''))
     npmWatch = watchNpm();
+  process.once('exit', () => deferredSignal && terminate(deferredSignal));
   updateListeners();
 }
 
@@ -95,12 +98,26 @@ export function beforeInterruption(cleanup: () => void): () => void {
   };
 }
 
-/** The first request to stop only runs `stop`, and a repeated signal `repeat`. Returns a function that undoes this. */
-export function onFirstInterruption(
-  stop: GracefulHandler['stop'],
-  repeat: GracefulHandler['repeat'] = terminate,
-): () => void {
-  return setGracefulHandler({ actions: COMMAND, stop, repeat });
+/**
+ * The first request to stop only runs `stop`, and a repeated signal terminates at once. Either way the process dies by
+ * the signal in the end, or else a calling script would continue. Returns a function that removes the handler.
+ */
+export function onFirstInterruption(stop: GracefulHandler['stop']): () => void {
+  const deferAndStop: GracefulHandler['stop'] = (reason, signal) => {
+    deferSignal(signal);
+    stop(reason, signal);
+  };
+  return setGracefulHandler({ actions: COMMAND, stop: deferAndStop, repeat: terminate });
+}
+
+/** Makes the process die by `signal` where it would otherwise exit with a code. */
+export function deferSignal(signal: NodeJS.Signals): void {
+  deferredSignal = signal;
+}
+
+/** Whether a signal has been deferred. The process must then start no further work. */
+export function isInterrupted(): boolean {
+  return deferredSignal !== undefined;
 }
 
 /** For a command that runs another. A closed terminal stops it even if SIGHUP is `forwarded`. Returns the undoing. */

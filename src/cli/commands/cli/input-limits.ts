@@ -1,5 +1,6 @@
+import { on } from 'node:events';
 import { statSync } from 'node:fs';
-import { isatty } from 'node:tty';
+import { isatty, ReadStream } from 'node:tty';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText, countText } from '../../../base/format.ts';
 import { thisPlatform } from '../../../base/platform.ts';
@@ -10,38 +11,74 @@ import {
   readFileUpTo,
   readStreamUpTo,
 } from '../../../config/bounded-input.ts';
-import { printWarning } from '../../terminal/command.ts';
-import { UsageError } from '../../terminal/output.ts';
+import { discardTypeahead, filterTypeahead } from '../../terminal/line-editor.ts';
+import { printError, UsageError } from '../../terminal/output.ts';
 import { standardInput } from '../../terminal/standard-input.ts';
 
 /** Checks input to `raftkv cli`. What no cluster could store is refused with the code that a node would answer. */
 
-/** @throws RaftkvError REQUEST_REFUSED */
+/** @throws UsageError; RaftkvError REQUEST_REFUSED */
 export function readValueFile(path: string): Buffer {
   const value = readFileUpTo(path, LARGEST_ITEM_BYTES) ?? refuseValue(printable(path));
   // Such as /dev/stdin or /dev/tty. Other devices are empty or endless.
-  return statSync(path, { throwIfNoEntry: false })?.isCharacterDevice() ? warnOfCutLines(value) : value;
+  if (statSync(path, { throwIfNoEntry: false })?.isCharacterDevice() && mayBeCut(value)) throw cutValueError();
+  return value;
 }
 
 /** A synchronous read would keep PID 1 from handling signals. @throws UsageError; RaftkvError REQUEST_REFUSED */
 export async function readValueFromStdin(): Promise<Buffer> {
   const input = standardInput();
-  const value = (await readStreamUpTo(input, LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
-  if (!input.isTTY) return value;
-  // To its reader, a closed terminal looks like Ctrl-D.
-  if (!isatty(input.fd)) throw new UsageError('the terminal was closed before the value ended, so nothing was stored');
-  return warnOfCutLines(value);
+  const source = input.isTTY ? readTerminal(input) : input;
+  return (await readStreamUpTo(source, LARGEST_ITEM_BYTES)) ?? refuseValue('the value on standard input');
 }
 
-/** Checks and returns what a terminal has delivered while it did the line editing itself. */
-export function warnOfCutLines(typed: Buffer): Buffer {
-  const { terminalLineBytesMax: bytesMax } = thisPlatform;
-  const lines = typed.toString('latin1').split(/[\r\n]/);
-  if (lines.some((line) => line.length >= bytesMax))
-    printWarning(
-      `the terminal may have cut a line short after ${countText(bytesMax)} bytes; check the value, and pass long ones with --file or through a pipe`,
-    );
-  return typed;
+/** Judges each read by itself, because a program can send a long line whole, in parts that each end with Ctrl-D. */
+async function* readTerminal(input: typeof process.stdin): AsyncGenerator<Buffer> {
+  let isCut = false;
+  // Reads to the end in any case, or else the user's shell would run the rest of the paste.
+  for await (const [piece] of on(input, 'data', { close: ['end'] })) {
+    isCut ||= mayBeCut(piece);
+    yield piece;
+  }
+  // To its reader, a closed terminal looks like Ctrl-D.
+  if (!isatty(input.fd)) throw new UsageError('the terminal was closed before the value ended, so nothing was stored');
+  if (isCut) throw cutValueError();
+}
+
+/** Discards all that was typed before the shell started if a line may be cut, because it may have lost a quote too. */
+export async function refuseCutTypeahead(input: NodeJS.ReadableStream): Promise<void> {
+  if (!(input instanceof ReadStream) || !editsLines(input)) return;
+  let isCut = false;
+  await filterTypeahead(input, (typed) => {
+    isCut = mayBeCut(typed);
+    return typed;
+  });
+  if (!isCut) return;
+  await discardTypeahead(input);
+  printError(`${describeCut()}, so nothing that was typed ahead was run; enter it again at the prompt`);
+}
+
+/** False if a program has put the terminal into raw mode, which cuts nothing. Node.js cannot read the mode itself. */
+function editsLines(terminal: ReadStream): boolean {
+  const { spawnSync } = process.getBuiltinModule('node:child_process');
+  const { stdout } = spawnSync('stty', ['-a'], { stdio: [terminal, 'pipe', 'ignore'] });
+  return !stdout?.includes('-icanon');
+}
+
+/** @param typed what a terminal has delivered while it did the line editing itself */
+function mayBeCut(typed: Buffer): boolean {
+  const lines = typed.toString('latin1').split('\n');
+  return lines.some((line) => line.length >= thisPlatform.terminalLineBytesMax);
+}
+
+function describeCut(): string {
+  return `the terminal may have cut a line short after ${countText(thisPlatform.terminalLineBytesMax)} bytes`;
+}
+
+function cutValueError(): UsageError {
+  return new UsageError(
+    `${describeCut()}, so nothing was stored; pass the value in a file with --file, or through a pipe`,
+  );
 }
 
 function refuseValue(source: string): never {

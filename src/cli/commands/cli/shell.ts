@@ -1,9 +1,10 @@
 import { RaftkvError } from '../../../base/errors.ts';
-import { filterTypeahead } from '../../terminal/line-editor.ts';
 import { describeError, EXIT_FAILURE, EXIT_OK, exitCodeOf, outputClosed, printError } from '../../terminal/output.ts';
 import { promptStreams } from '../../terminal/prompt.ts';
 import { ReadAheadInput } from '../../terminal/read-ahead.ts';
-import { warnOfCutLines } from './input-limits.ts';
+import { isInterrupted } from '../../terminal/signals.ts';
+import { exitAfterOutput } from '../../terminal/standard-streams.ts';
+import { refuseCutTypeahead } from './input-limits.ts';
 import { readWords } from './quoting.ts';
 import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
@@ -35,7 +36,7 @@ const COMPLETIONS_MAX = 100;
 /** Timeout for fetching keys during tab completion. Kept short because the user is waiting. */
 const COMPLETION_TIMEOUT_MS = 1_000;
 
-/** Runs the commands in `input` in order, continuing after errors. Returns the highest exit code. */
+/** Runs the commands in `input` in order, continuing after errors, but not after a signal. Returns the highest exit code. */
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
@@ -46,31 +47,39 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
       throw new RaftkvError('OUTPUT_CLOSED', message, 'To discard the output, redirect it to /dev/null.');
     }
     exitCode = Math.max(exitCode, await runText(command, context, signal));
+    if (isInterrupted()) {
+      printError('interrupted, so no further commands were run');
+      // The input may stay open, and would keep the process alive.
+      exitAfterOutput(exitCode);
+      break;
+    }
     await script.waitForReader();
   }
   return exitCode;
 }
 
-/** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
+/** Runs the interactive shell until Ctrl-D, `exit`, `quit` or a signal. Ctrl-C is only a key here. */
 export async function runShell(context: ShellContext, terminal = promptStreams()): Promise<number> {
-  await filterTypeahead(terminal.input, warnOfCutLines);
+  await refuseCutTypeahead(terminal.input);
   const input = new TerminalInput(terminal, `${context.cluster}> `, (line) => completeLine(line, context.keys));
   terminal.output.write('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
   for await (const next of input) {
     if (next.kind === 'discarded') await context.onDiscard?.(next.commands);
     else await runText(next.command, context, next.signal, (question) => input.ask(question, next.signal));
+    if (isInterrupted()) break;
   }
+  input.close();
   return EXIT_OK;
 }
 
 async function runText(
-  { text, error: encodingError }: ScriptCommand,
+  { text, error: inputError }: ScriptCommand,
   { run, onFailure, hasDetailedExitCodes }: ShellContext,
   signal: AbortSignal,
   ask?: Ask,
 ): Promise<number> {
   try {
-    if (encodingError) throw encodingError;
+    if (inputError) throw inputError;
     const request = parseRequest(text);
     if (request.words.length > 0) return await run(request, signal, ask);
     warnOfUnusedFlags(flagsOf(request), 'without a command');

@@ -1,9 +1,10 @@
 import type { Interface } from 'node:readline/promises';
-import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { openLineEditor, setLine } from '../../terminal/line-editor.ts';
 import { pluralize, printError, UsageError } from '../../terminal/output.ts';
 import type { PromptStreams } from '../../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
+import { InputObserver } from './input-observer.ts';
 import { type QuoteState, quoteStateAfterLine } from './quoting.ts';
 import type { ScriptCommand } from './script.ts';
 import { COMMAND_NAMES, takesValue } from './store-commands.ts';
@@ -23,7 +24,7 @@ export type ShellInput =
 interface WaitingLine {
   readonly line: string;
   /** The command that this line ends, or null if a quote is still open. */
-  readonly command: string | null;
+  readonly command: ScriptCommand | null;
 }
 
 type Completions = [candidates: string[], word: string];
@@ -32,26 +33,25 @@ type Completions = [candidates: string[], word: string];
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
 /** Roughly the memory that a waiting line takes besides its text. */
 const LINE_OVERHEAD_BYTES = 128;
-/** A paste is taken to have ended after this long without a key. */
-const PASTE_PAUSE_MS = 300;
+const CONTINUATION_PROMPT = '… ';
 
 export class TerminalInput implements AsyncIterable<ShellInput> {
   readonly #terminal: PromptStreams;
   readonly #commandPrompt: string;
   readonly #editor: Interface;
+  readonly #observer: InputObserver;
   readonly #history = openHistory(historyFile(process.env));
   #waiting: WaitingLine[] = [];
   #waitingBytes = 0;
   /** The lines so far of the latest command, while it has an open quote. */
   #unfinished: { readonly text: string; readonly quoteState: QuoteState } | null = null;
-  /** The commands that were discarded since the last one started. */
+  /** The commands that Ctrl-C has discarded since the last one started. */
   #discarded: string[] = [];
   #running: AbortController | null = null;
   /** Set while a question waits for its answer. */
   #answer: ((line: string | null) => void) | null = null;
-  #lastKeys = '';
-  #lastKeyAtMs = 0;
-  #hasSentOtherEncoding = false;
+  /** Set while a question waits for the end of a command that had already begun. */
+  #isDiscarding = false;
   #isClosed = false;
   #wake = (): void => {};
 
@@ -59,7 +59,9 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
     this.#terminal = terminal;
     this.#commandPrompt = commandPrompt;
     const completer = async (line: string): Promise<Completions> => {
-      const completions: Completions = this.#isInQuotedValue(line) ? [['\t'], ''] : await complete(line);
+      // The editor asks for a completion whenever a tab happens to end a piece of input.
+      const isText = this.#observer.isPasted || this.#isInQuotedValue(line);
+      const completions: Completions = isText ? [['\t'], ''] : await complete(line);
       // Node.js 24 crashes if a completion ends after the editor has closed.
       return this.#isClosed ? new Promise(() => {}) : completions;
     };
@@ -70,7 +72,7 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
       this.#answer?.(null);
       this.#wake();
     });
-    this.#observe(terminal.input);
+    this.#observer = new InputObserver(terminal.input);
   }
 
   /** Prompts for each command once the previous one has run. Ends at `exit` or `quit`, or with the input. */
@@ -85,39 +87,47 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
       this.#showPrompt(prompt);
       const next = await this.#takeLine();
       if (next === undefined) continue;
-      const { line, command: text } = next;
+      const { line, command } = next;
       this.#history.add(line);
-      prompt = text === null ? '… ' : this.#commandPrompt;
-      if (text === null) continue;
-      if (/^\s*(exit|quit)\s*$/.test(text)) return this.#editor.close();
+      prompt = command === null ? CONTINUATION_PROMPT : this.#commandPrompt;
+      if (command === null) continue;
+      if (command.error === undefined && /^\s*(exit|quit)\s*$/.test(command.text)) return;
       this.#running = new AbortController();
-      yield { kind: 'command', command: { text, error: this.#encodingError(text) }, signal: this.#running.signal };
+      yield { kind: 'command', command, signal: this.#running.signal };
       this.#running = null;
     }
     // Ctrl-D leaves the cursor on the prompt line.
     this.#terminal.output.write('\n');
   }
 
-  /** Returns the next line that the user types from its start, or null after Ctrl-C or Ctrl-D. */
+  /**
+   * Returns the answer, or null after Ctrl-C or Ctrl-D. No line that had already begun is an answer: an unfinished
+   * command is discarded up to its end, and only then does the question appear.
+   */
   async ask(question: string, signal: AbortSignal): Promise<string | null> {
-    // The rest of a paste would be taken for the answer.
-    if (this.#waiting.length > 0 || this.#editor.line !== '')
-      while (performance.now() - this.#lastKeyAtMs < PASTE_PAUSE_MS) await sleep(PASTE_PAUSE_MS);
-    if (signal.aborted || this.#isClosed) return null;
-    const { line, cursor } = this.#editor;
-    setLine(this.#editor, '');
+    for (;;) {
+      await this.#observer.waitForEndOfPaste();
+      if (signal.aborted || this.#isClosed) return null;
+      if (!this.#hasUnfinishedCommand()) break;
+      if (!this.#isDiscarding)
+        printError('discarding the unfinished command; close any quote and press Enter to see the question');
+      this.#isDiscarding = true;
+      this.#showPrompt(this.#unfinished === null ? this.#commandPrompt : CONTINUATION_PROMPT);
+      await this.#waitForInput();
+    }
     this.#editor.setPrompt(question);
     this.#editor.prompt();
     return new Promise((resolve) => {
       this.#answer = (answer) => {
         this.#answer = null;
         if (answer === null) this.#terminal.output.write('\n');
-        // Any other answer may be a late part of the unfinished command, which must not run without it.
-        else if (/^\s*(y|yes|n|no)\s*$/i.test(answer)) setLine(this.#editor, line, cursor);
-        else this.#discardUnfinished();
         resolve(answer);
       };
     });
+  }
+
+  close(): void {
+    this.#editor.close();
   }
 
   #add(line: string): void {
@@ -127,24 +137,39 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
     }
     const start = this.#unfinished;
     // The editor takes CRLF for two line breaks if the line feed comes late.
-    if (start !== null && this.#lastKeys === '\r\n') return;
+    if (start !== null && this.#observer.isAfterCrlf) return;
     const text = start === null ? line : `${start.text}\n${line}`;
     const quoteState = quoteStateAfterLine(start?.quoteState ?? 'space', line);
     this.#unfinished = quoteState === 'space' ? null : { text, quoteState };
-    this.#waiting.push({ line, command: quoteState === 'space' ? text : null });
+    this.#waiting.push({ line, command: quoteState === 'space' ? this.#endCommand(text) : null });
     this.#waitingBytes += line.length + LINE_OVERHEAD_BYTES;
     if (this.#waitingBytes > WAITING_BYTES_MAX) this.#editor.pause();
     this.#wake();
+  }
+
+  /** A discarded command fails in its turn, so that the transaction it belongs to cannot commit without it. */
+  #endCommand(text: string): ScriptCommand {
+    if (!this.#isDiscarding) return { text, error: this.#observer.encodingErrorOf(text) };
+    this.#isDiscarding = false;
+    return { text, error: new UsageError('the command that the question interrupted was not run; enter it again') };
+  }
+
+  #hasUnfinishedCommand(): boolean {
+    return this.#unfinished !== null || this.#editor.line !== '';
+  }
+
+  /** Resolves at the next line, at Ctrl-C, or at the end of the input. */
+  #waitForInput(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
   }
 
   /** Returns undefined after Ctrl-C, and at the end of the input. */
   async #takeLine(): Promise<WaitingLine | undefined> {
     // Commands that need no I/O would otherwise keep Ctrl-C from being read.
     if (this.#waiting.length > 0) await nextIteration();
-    else
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
+    else await this.#waitForInput();
     const next = this.#discarded.length === 0 ? this.#waiting.shift() : undefined;
     if (next === undefined) return undefined;
     const wasFull = this.#waitingBytes > WAITING_BYTES_MAX;
@@ -165,14 +190,16 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
   }
 
   #interrupt(): void {
-    const commands = this.#waiting.flatMap(({ command }) => (command?.trim() ? [command] : []));
-    const hasText = commands.length > 0 || this.#unfinished !== null || this.#editor.line !== '';
+    const commands = this.#waiting.flatMap(({ command }) => (command?.text.trim() ? [command.text] : []));
+    const hasText = commands.length > 0 || this.#hasUnfinishedCommand();
     if (this.#answer !== null) this.#answer(null);
     else if (hasText) this.#terminal.output.write('^C\n');
     else if (this.#running === null) this.#terminal.output.write('^C\nPress Ctrl-D to exit.\n');
     if (commands.length > 0) printError(`discarded ${pluralize(commands.length, 'command')} that had not started`);
     this.#discarded = this.#discarded.concat(commands);
-    this.#discardUnfinished();
+    if (this.#unfinished !== null) this.#discarded.push(this.#unfinished.text);
+    this.#unfinished = null;
+    this.#isDiscarding = false;
     this.#waiting = [];
     this.#waitingBytes = 0;
     this.#editor.resume();
@@ -187,40 +214,10 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
     this.#wake();
   }
 
-  #discardUnfinished(): void {
-    if (this.#unfinished !== null) this.#discarded.push(this.#unfinished.text);
-    this.#unfinished = null;
-  }
-
-  /** A tab is text there. The editor asks for a completion whenever a tab happens to end a piece of a paste. */
   #isInQuotedValue(lineStart: string): boolean {
     if (this.#unfinished !== null) return true;
     if (quoteStateAfterLine('space', lineStart) === 'space') return false;
     const words = positionalsSoFar(lineStart);
     return COMMAND_NAMES.some((name) => name === words[0] && name !== 'help') && takesValue(words);
-  }
-
-  /** Notes what the editor does not report. */
-  #observe(input: PromptStreams['input']): void {
-    input.prependListener('keypress', (text = '') => {
-      this.#lastKeys = this.#lastKeys.slice(-1) + text;
-    });
-    const decoder = new TextDecoder('utf8', { fatal: true });
-    input.prependListener('data', (bytes: Buffer) => {
-      this.#lastKeyAtMs = performance.now();
-      try {
-        decoder.decode(bytes, { stream: true });
-      } catch {
-        this.#hasSentOtherEncoding = true;
-      }
-    });
-  }
-
-  /** The editor replaces bytes that are not UTF-8 with U+FFFD. */
-  #encodingError(text: string): UsageError | undefined {
-    if (!this.#hasSentOtherEncoding || !text.includes('\ufffd')) return undefined;
-    return new UsageError(
-      'the command is not valid UTF-8, and was not run; set the terminal to UTF-8, or pass a binary value with --file',
-    );
   }
 }

@@ -121,17 +121,18 @@ describe.runIf(HAS_TERMINAL)('a line without Enter', () => {
     expect(await keysWith('closed:')).toBe('closed:1');
   });
 
-  it('is not joined to an answer in the shell, and returns afterward', async () => {
+  it('is discarded by a question in the shell, and its transaction cannot commit', async () => {
     await store('join:1');
     const shell = await startShell();
-    shell.type('delete join: --prefix\rset join:last 1');
+    shell.type('delete join: --prefix\rbegin\rset join:first 1\rset join:last happ');
+    await shell.waitFor(/discarding the unfinished command/);
+    shell.type('y\r');
     await shell.waitFor(QUESTION);
     shell.type('y\r');
-    await shell.waitFor(/deleted 1 item[\s\S]*> set join:last 1/);
-    shell.type('2\r');
+    await shell.waitFor(/deleted 1 item[\s\S]*the transaction is aborted/);
+    shell.type('commit\r');
     await exit(shell);
-    expect(await keysWith('join:')).toBe('join:last');
-    expect(await read('join:last')).toBe('12');
+    expect(await keysWith('join:')).toBe('');
   });
 
   it('is not joined to the answer that a command asks for', async () => {
@@ -161,22 +162,46 @@ describe.runIf(HAS_TERMINAL)('whole lines that are typed ahead', () => {
 
 describe.runIf(HAS_TERMINAL)('a value that the terminal edits', () => {
   const LONG = `${'x'.repeat(6_000)}end`;
-  const WARNING = /may have cut a line short/;
+  const REFUSAL = /may have cut a line short/;
 
-  it.each(['-', '--file /dev/stdin'])('gets a warning if its line is too long, with %s', async (source) => {
+  it.each(['-', '--file /dev/stdin'])('is refused if its line is too long, with %s', async (source) => {
+    await store('cut');
     const command = start(`raftkv cli set cut ${source}`);
     command.type(`${LONG}\r`);
     await exit(command);
-    expect(command.output()).toMatch(WARNING);
+    expect(command.output()).toMatch(REFUSAL);
+    expect({ exit: machine.read('exit').trim(), value: await read('cut') }).toEqual({ exit: '2', value: 'old' });
   });
 
-  it('gets a warning if it was typed before the shell started', async () => {
+  it('is refused if it was typed before the shell started', async () => {
+    await store('cut:early', 'cut:other');
     const shell = await startAfterTyping('raftkv cli', `set cut:early ${LONG}\r`);
-    await shell.waitFor(/stored/);
-    expect(shell.output()).toMatch(WARNING);
+    await shell.waitFor(REFUSAL);
+    await shell.waitFor(PROMPT);
+    shell.type('set cut:other new\r');
+    await exit(shell);
+    expect({ early: await read('cut:early'), other: await read('cut:other') }).toEqual({ early: 'old', other: 'new' });
   });
 
-  it('is stored whole and without a warning in short lines, or in the shell', async () => {
+  it('is stored whole if a program sends its line in parts', async () => {
+    const command = start('raftkv cli set whole:parts -');
+    command.type(`${'x'.repeat(3_000)}\x04`.repeat(3));
+    await exit(command);
+    expect(await read('whole:parts')).toBe('x'.repeat(9_000));
+  });
+
+  it('is stored whole if a program types ahead in raw mode', async () => {
+    const shell = start('stty -icanon; echo ready; until [ -e typed ]; do sleep 0.05; done; raftkv cli');
+    await shell.waitFor(/ready/);
+    shell.type(`set whole:raw ${LONG}\r`);
+    await shell.waitFor(/xxx/);
+    machine.write('typed', '');
+    await shell.waitFor(/stored/);
+    await exit(shell);
+    expect(await read('whole:raw')).toBe(LONG);
+  });
+
+  it('is stored whole in short lines, or in the shell', async () => {
     const lines = `${'x'.repeat(64)}\n`.repeat(100);
     const command = start('raftkv cli set whole:lines -');
     command.type(lines);
@@ -184,7 +209,7 @@ describe.runIf(HAS_TERMINAL)('a value that the terminal edits', () => {
     const shell = await startShell();
     shell.type(`set whole:line ${LONG}\r`);
     await exit(shell);
-    expect(command.output() + shell.output()).not.toMatch(WARNING);
+    expect(command.output() + shell.output()).not.toMatch(REFUSAL);
     expect(await read('whole:lines')).toBe(lines);
     expect(await read('whole:line')).toBe(LONG);
   });

@@ -148,6 +148,28 @@ describe('Tab', () => {
     expect(shell.commands()).toEqual(['delete apple', 'set big box 1']);
   });
 
+  it.each([
+    { after: 'a line break', pieces: ['get b\rset ap\t', '1\r'] },
+    { after: 'another tab', pieces: ['set\tap\t', '1\r'] },
+    { after: 'an earlier piece', pieces: ['get b\rset a', 'p', '\t', '1\r'] },
+  ])('is text in a paste, after $after', async ({ pieces }) => {
+    vi.spyOn(performance, 'now').mockReturnValue(1_000);
+    const shell = startShell();
+    await shell.type(...pieces);
+    await shell.exit();
+    expect(shell.commands().at(-1)).toBe('set ap 1');
+  });
+
+  it('completes again once a paste has ended', async () => {
+    const now = vi.spyOn(performance, 'now').mockReturnValue(1_000);
+    const shell = startShell();
+    await shell.type('get b\rset ap');
+    now.mockReturnValue(2_000);
+    await shell.type('\t', '1\r');
+    await shell.exit();
+    expect(shell.commands()).toEqual(['get b', 'set apple 1']);
+  });
+
   it('completes in place if a command ends during the lookup', async () => {
     let [endCommand, endLookup] = [() => {}, () => {}];
     const slowKeys = () => new Promise<string[]>((resolve) => (endLookup = () => resolve(KEYS)));
@@ -217,12 +239,37 @@ describe('a question', () => {
     expect(shell.commands()).toEqual(['ask', 'set mood happy']);
   });
 
-  it('drops an unfinished command whose next part it may have taken', async () => {
+  const untilDiscarding = () => vi.waitUntil(() => errors.includes('discarding the unfinished command'), 60_000);
+
+  it.each([
+    { unfinished: 'a line that ends in y', before: 'histor', rest: ['y\r'] },
+    { unfinished: 'half of a key', before: 'delete user:1', rest: ['23\r'] },
+    { unfinished: '`exit`', before: 'exit', rest: ['\r'] },
+    { unfinished: 'a quoted value', before: "set a 'one\r", rest: ['y\r', 'delete b\r', "'\r"] },
+  ])('discards $unfinished up to its end, and takes the next line', async ({ before, rest }) => {
     const shell = startAskingShell();
-    await shell.type('ask\rdelete user:1');
+    await shell.type(`ask\r${before}`);
+    await untilDiscarding();
+    await shell.type(...rest);
     await shell.untilAsked();
-    await shell.type('23\r', '\r');
+    await shell.type('n\r', '\r', 'get c\r');
     await shell.exit();
-    expect(shell.commands()).toEqual(['ask']);
+    expect({ answers: shell.answers, commands: shell.commands() }).toEqual({
+      answers: ['n'],
+      commands: ['ask', 'get c'],
+    });
+    expect(errors).toContain('was not run');
+  });
+
+  it('is canceled by Ctrl-C while it waits for an unfinished command', async () => {
+    const shell = startAskingShell();
+    await shell.type("ask\rset a 'one\r");
+    await untilDiscarding();
+    await shell.type(CTRL_C, 'get c\r');
+    await shell.exit();
+    expect({ answers: shell.answers, commands: shell.commands() }).toEqual({
+      answers: [null],
+      commands: ['ask', 'get c'],
+    });
   });
 });
