@@ -112,7 +112,8 @@ export function onFirstInterruption(stop: GracefulHandler['stop']): () => void {
 
 /** Makes the process die by `signal` where it would otherwise exit with a code. */
 export function deferSignal(signal: NodeJS.Signals): void {
-  deferredSignal = signal;
+  // A command that runs inside another program does not own the process, which may run further commands.
+  if (terminal !== undefined) deferredSignal = signal;
 }
 
 /** Whether a signal has been deferred. The process must then start no further work. */
