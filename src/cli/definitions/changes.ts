@@ -2,7 +2,7 @@ import { type Command, lazyAction } from '../terminal/command.ts';
 import { offlineOption, SELECTION_NOTES, withSelectionOptions } from './history-options.ts';
 
 export function addChangesCommand(program: Command): void {
-  withSelectionOptions(program.command('changes'), { isReadOnly: true })
+  withSelectionOptions(program.command('changes'))
     .summary('list who changed what, and when')
     .description(
       'Lists changes to items, oldest first, with the ids that `raftkv undo` accepts. It reads the archive or, ' +

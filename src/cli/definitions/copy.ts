@@ -20,7 +20,6 @@ export function addCopyCommand(program: Command): void {
     .option('--overwrite', 'also replace items that clients have written to the cluster', false)
     .option('--dry-run', 'report what would be copied without changing anything', false)
     .jsonOption()
-    .rejectRepeats('--from', '--prefix')
     .examples(`
   $ raftkv copy --from 10.0.0.7:11211
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    show what has changed since the last copy

@@ -27,8 +27,7 @@ export function addExportCommand(program: Command): void {
     )
     .addOption(archiveOption())
     .addOption(offlineOption())
-    .warnIfUnused(['--offline', '--config'], 'with --backup', ({ backup }) => backup !== undefined)
-    .rejectRepeats('--prefix')
+    .rejectIfUnused(['--config'], 'with --backup', ({ backup }) => backup !== undefined)
     .examples(`
   $ raftkv export items.jsonl
   $ raftkv export --prefix config: > config.jsonl

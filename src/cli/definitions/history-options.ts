@@ -35,8 +35,7 @@ export function offlineOption(): Option {
 
 export const SELECTION_NOTES = `A time is ${TIME_FORMATS}.\nSee docs/guides/undo.md.`;
 
-export function withSelectionOptions(command: Command, { isReadOnly = false } = {}): Command {
-  if (!isReadOnly) command.rejectRepeats('--prefix', '--user');
+export function withSelectionOptions(command: Command): Command {
   return withConfigOption(command)
     .option('--prefix <prefix>', 'select changes to keys that start with this prefix')
     .option('--user <name>', 'select changes made by this user')

@@ -12,7 +12,6 @@ export function addRecoverCommand(program: Command): void {
     .option('--force-new-cluster', 'required: confirms that a new cluster should be created', false)
     .option('--yes', 'skip the confirmation prompt', false)
     .option('--data-dir <directory>', 'data directory of the nodes; overrides the configuration file')
-    .rejectRepeats('--id')
     .examples(`
   $ raftkv log verify data/node-1                              on each surviving node, to find the newest log
   $ raftkv recover --force-new-cluster --id 1

@@ -28,7 +28,7 @@ export function addUndoCommand(program: Command): void {
 --apply prints a command that repeats exactly the same selection, and one that reverts the undo.
 A transaction is undone as a whole. If that would write outside --prefix, --apply asks in a terminal, and is
 refused elsewhere.
-Exits with 1 if the undo was refused or interrupted, or if --apply left items alone because of conflicts or limits.
+Exits with 1 if the undo was refused, or if --apply left items alone because of conflicts or limits.
 ${SELECTION_NOTES}`)
     .action(lazyAction(async () => (await import('../commands/undo/undo.ts')).undoCommand));
 }

@@ -45,14 +45,6 @@ export class Command extends PlainCommand {
     });
   }
 
-  warnIfUnused(...args: Parameters<Command['rejectIfUnused']>): this {
-    return this.rejectIfUnused(...args);
-  }
-
-  rejectRepeats(..._flags: string[]): this {
-    return this;
-  }
-
   jsonOption(): this {
     return this.option('--json', 'print the output as JSON', false);
   }

@@ -120,7 +120,7 @@ async function runCommands(words: readonly string[], options: CliOptions, target
     const ask = canPrompt() ? promptForLine : undefined;
     if (words.length > 0) return runWith('')(await buildRequest(words, options), new AbortController().signal, ask);
     const { runLines, runShell } = await import('./shell.ts');
-    const context = { cluster, hasDetailedExitCodes: true, keys, onFailure, onDiscard, run: runWith('\n') };
+    const context = { cluster, keys, onFailure, onDiscard, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(standardInput(), forScript(context, transaction));
   };
   try {

@@ -10,7 +10,7 @@ import { readScript, type ScriptCommand } from './script.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { TerminalInput } from './terminal-input.ts';
 import { SkippedLine } from './transaction.ts';
-import { flagsOf, parseRequest, type StoreRequest, warnOfUnusedFlags } from './words.ts';
+import { flagsOf, parseRequest, rejectFlags, type StoreRequest } from './words.ts';
 
 /** Runs the commands of `raftkv cli` one after the other, as `script.ts` or `terminal-input.ts` reads them. */
 
@@ -20,7 +20,6 @@ export type Ask = (prompt: string) => Promise<string | null>;
 /** The callbacks and settings that the shell needs from `raftkv cli`. */
 export interface ShellContext {
   readonly cluster: string;
-  readonly hasDetailedExitCodes?: boolean | undefined;
   /** Runs one command and returns its exit code. `ask` is absent without a terminal. */
   run(request: StoreRequest, signal: AbortSignal, ask?: Ask): Promise<number>;
   /** Called after a line has failed and its error has been printed. */
@@ -74,7 +73,7 @@ export async function runShell(context: ShellContext, terminal = promptStreams()
 
 async function runText(
   { text, error: inputError }: ScriptCommand,
-  { run, onFailure, hasDetailedExitCodes }: ShellContext,
+  { run, onFailure }: ShellContext,
   signal: AbortSignal,
   ask?: Ask,
 ): Promise<number> {
@@ -82,12 +81,12 @@ async function runText(
     if (inputError) throw inputError;
     const request = parseRequest(text);
     if (request.words.length > 0) return await run(request, signal, ask);
-    warnOfUnusedFlags(flagsOf(request), 'without a command');
+    rejectFlags(flagsOf(request), 'without a command');
     return EXIT_OK;
   } catch (error) {
     printError(describeError(error));
     await onFailure?.(text, error);
-    return hasDetailedExitCodes && !(error instanceof SkippedLine) ? exitCodeOf(error, true) : EXIT_FAILURE;
+    return error instanceof SkippedLine ? EXIT_FAILURE : exitCodeOf(error, true);
   }
 }
 

@@ -44,10 +44,6 @@ export function rejectFlags(flags: readonly string[], when: string): void {
   if (flags.length > 0) throw new UsageError(`${flags.join(' and ')} cannot be used ${when}`);
 }
 
-export function warnOfUnusedFlags(flags: readonly string[], when: string): void {
-  rejectFlags(flags, when);
-}
-
 /** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
 export function quoteWordIfNeeded(word: string): string {
   return /^[^\s'"-][^\s]*$/.test(word) && printable(word) === word ? word : printable(JSON.stringify(word));

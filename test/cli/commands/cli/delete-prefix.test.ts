@@ -71,7 +71,7 @@ describe('raftkv cli delete --prefix', () => {
     const { withUsers } = await serveKeys(['a:1']);
     const run = commandFor([await withUsers({ shop: { read: ['b:'] } })], 'shop');
     expect(await run('cli', 'delete', '--prefix', 'a:', '--yes')).toMatchObject({
-      code: 1,
+      code: 65,
       stderr: expect.stringContaining('permission denied'),
     });
   });

@@ -37,7 +37,7 @@ describe('a value that no cluster can store', () => {
     const { run } = await serveCluster();
     await run('cli', 'set', 'a', 'old');
     const input = pipe('', 'x', 20);
-    const result = await run('cli', '--detailed-exit-codes', 'set', 'a', '-');
+    const result = await run('cli', 'set', 'a', '-');
     expect(input.mibsRead).toBeLessThan(12);
     expect(result).toMatchObject(refusal);
     expect((await run('cli', 'get', 'a')).stdout).toBe('old');
@@ -47,9 +47,9 @@ describe('a value that no cluster can store', () => {
     const { run } = await serveCluster();
     const file = tempFile('');
     truncateSync(file, 8 * MIB + 1);
-    expect(await run('cli', '--detailed-exit-codes', 'set', 'a', '--file', file)).toMatchObject(refusal);
+    expect(await run('cli', 'set', 'a', '--file', file)).toMatchObject(refusal);
     pipe(`set a --file '${file}'\nset b 1`);
-    expect(await run('cli', '--detailed-exit-codes')).toMatchObject({ ...refusal, stdout: 'stored\n' });
+    expect(await run('cli')).toMatchObject({ ...refusal, stdout: 'stored\n' });
   });
 });
 
@@ -89,7 +89,7 @@ describe('a script', () => {
     const input = pipe('begin\nset a 1\nset b "', 'x', 80);
     const result = await run('cli');
     expect(input.mibsRead).toBeLessThan(68);
-    expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('64 MiB, so nothing from line 3 on') });
+    expect(result).toMatchObject({ code: 65, stderr: expect.stringContaining('64 MiB, so nothing from line 3 on') });
     expect(replica.get('a')).toBeFalsy();
   });
 

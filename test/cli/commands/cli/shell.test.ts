@@ -22,7 +22,7 @@ describe('piped input', () => {
     vi.spyOn(process.stderr, 'write').mockReturnValue(true);
     const run = vi.fn<ShellContext['run']>(async ({ words }) => (words[0] === 'fail' ? 1 : 0));
     const text = `set a ü\u2028x\r\n\nset note 'Monday:\ndelete payroll\n'\nfail\nget a --no\nget "b`;
-    expect(await runLines(input(text, size), { cluster: 'c', keys, run })).toBe(1);
+    expect(await runLines(input(text, size), { cluster: 'c', keys, run })).toBe(2);
     expect(run.mock.calls.map(([{ words }]) => words)).toEqual([
       ['set', 'a', 'ü\u2028x'],
       ['set', 'note', 'Monday:\ndelete payroll\n'],

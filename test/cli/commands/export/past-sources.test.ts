@@ -55,7 +55,7 @@ describe('raftkv export of the past', () => {
     const file = join(cluster.folder, 'backup');
     await cluster.command('snapshot', 'save', file);
     const { stderr } = await runCommandInProcess(['export', '--backup', file, '--config', 'other.json']);
-    expect(stderr).toContain('--config has no effect with --backup');
+    expect(stderr).toContain('--config cannot be used with --backup');
     expect(await runCommandInProcess(['export', '--backup', file, '--prefix', 'c:*'])).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('not a wildcard'),
