@@ -8,6 +8,7 @@ import { thisPlatform } from '../base/platform.ts';
 import { expandHome, unquote } from '../base/user-input.ts';
 import { suggestCommandFor } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
+import { exitCodeUnderLock } from './terminal/exit-codes.ts';
 import { type Invocation, setProcessInvocation } from './terminal/invocation.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError, UsageError } from './terminal/output.ts';
 import { requireSeparator, separatorNotes } from './terminal/separator.ts';
@@ -70,7 +71,7 @@ export async function runCommandLine(
     const description = describeError(error);
     const notes = [...describePathVariables(description), ...describeApplicationAccess(error, invocation)];
     printError([description, ...notes, ...valueNotes].join('\n'));
-    return exitCodeOf(error, invocation.hasDetailedExitCodes);
+    return exitCodeUnderLock(exitCodeOf(error, invocation.hasDetailedExitCodes), invocation);
   }
 }
 
@@ -97,13 +98,14 @@ function rejectVersionLookalike(program: Command, args: readonly string[]): void
 }
 
 function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {
-  const { config, json } = command.opts();
+  const { config, json, detailedExitCodes } = command.opts();
   const configSource = command.getOptionValueSource('config');
   return {
     config: configSource === 'default' ? undefined : config,
     hasConfigOption: configSource === 'cli',
     isJson: json,
     hasDetailedExitCodes: ['cli', 'lock'].includes(command.name()),
+    isUnderLock: command.name() === 'cli' && process.env['RAFTKV_LOCK_KEY'] !== undefined && !detailedExitCodes,
     literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : undefined,
   };
 }

@@ -86,9 +86,9 @@ export function checkSetOptions(options: SetOptions, rules = SET_OPTION_RULES): 
 /** @throws RaftkvError `code` if an option is unknown, missing or invalid */
 export function checkOptions(options: unknown, rules: Rules, code: ErrorCode = 'REQUEST_INVALID'): void {
   if (options !== undefined && !isOptionsObject(options)) {
-    const actual = Object.values(rules).some(({ isSecret }) => isSecret)
-      ? describeType(options)
-      : previewValue(options);
+    const isSecret = Object.values(rules).some((rule) => rule.isSecret);
+    const className = options instanceof Object && !Array.isArray(options) ? options.constructor.name : '';
+    const actual = className ? `an instance of ${className}` : isSecret ? describeType(options) : previewValue(options);
     throw new RaftkvError(code, `options must be an object such as { ${Object.keys(rules)[0]}: … }, not ${actual}`);
   }
   for (const name in options) {

@@ -108,6 +108,8 @@ function requestedOptionsOf(value: unknown): unknown {
 function isCalledByIteration(args: ArrayLike<unknown>): boolean {
   const { 1: index, 2: collection } = args;
   if (args.length === 2) return typeof index === 'number';
+  // Bluebird passes the length instead of the array.
+  if (args.length === 3 && typeof collection === 'number') return typeof index === 'number' && index < collection;
   if (args.length !== 3 || typeof collection !== 'object' || collection === null) return false;
   if (isSet(collection) || isMap(collection)) return collection.has(index);
   return (typeof index === 'number' || typeof index === 'string') && Object.hasOwn(collection, index);

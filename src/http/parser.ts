@@ -278,6 +278,7 @@ export class HttpParser<User = unknown> extends Request {
     const isUnusable = head.fields.has('if-match') && (ifMatch === '' || operation.fields?.['If-Match'] === undefined);
     if (isUnusable || !isValidConditionHeader(ifMatch) || !isValidConditionHeader(ifNoneMatch))
       return this.replyWith(BAD_CONDITION, consumed);
+    if (head.fields.has('raftkv-ttl')) return this.replyWith(TTL_HEADER_UNSUPPORTED, consumed);
     const badRequestId = this.#readRequestId(operation, head, query);
     if (badRequestId !== null) return this.replyWith(badRequestId, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
@@ -348,7 +349,6 @@ export class HttpParser<User = unknown> extends Request {
     if (head.fields.has('content-range')) return this.replyWith(PARTIAL_PUT_UNSUPPORTED, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
       return this.replyWith(TOO_LARGE, consumed);
-    if (head.fields.has('raftkv-ttl')) return this.replyWith(TTL_HEADER_UNSUPPORTED, consumed);
     const ttl = query.get('ttl');
     const keepTtl = query.get('keepTtl') ?? 'false';
     const keepsTtl = keepTtl === 'true' && ttl === undefined && ifMatch !== '*' && ifNoneMatch === '';
@@ -533,7 +533,7 @@ const PARTIAL_PUT_UNSUPPORTED = badRequestReply(
 );
 const TTL_HEADER_UNSUPPORTED = badRequestReply(
   'Raftkv-TTL is only a response header; nothing was changed',
-  'Put the TTL into the URL, as in ?ttl=60.',
+  'Put the TTL into the URL, as in ?ttl=60, or into the operations of a transaction.',
 );
 const BAD_KEEP_TTL = badRequestReply(
   'keepTtl must be true or false, and cannot be combined with ttl or the condition *',

@@ -122,6 +122,7 @@ it('cleans up whatever the arguments are', async (context) => {
 it('lets methods be callbacks and listeners', async (context) => {
   const keys = ['1', '2'];
   await Promise.all(keys.map(write));
+  expect(await Reflect.apply(store.get, undefined, ['2', 1, keys.length])).toBe('x');
   expect(await Promise.all([...keys.map(store.get), ...Array.from(keys, store.get)])).toEqual(['x', 'x', 'x', 'x']);
   await store.transact(async (transaction) => {
     keys.map(library.keyPart).forEach(transaction.delete);

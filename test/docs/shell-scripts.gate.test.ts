@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { ApplicationMachine } from '../support/application-machine.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 
 /** Runs the scripts of docs/guides/shell-scripts.md, with TLS and an application's credentials. */
@@ -27,6 +28,17 @@ it('runs a cron job until it has succeeded on one machine', async () => {
   const results = await Promise.all([1, 2, 3].map(() => machine.run('./cron.sh')));
   expect(results.map((result) => result.join('')).sort()).toEqual(['0', '0', '1']);
   expect(machine.read('runs')).toBe('run\nrun\n');
+});
+
+it.each([
+  ['cli --url raftkv://127.0.0.1:CLOSED get a', 76],
+  ['cli --url nonsense get a', 76],
+  ['cli --url raftkv://127.0.0.1:CLOSED --detailed-exit-codes get a', 69],
+  ['cli get missing', 1],
+])('does not report a job that `raftkv %s` ended as one that did not run', async (command, exitCode) => {
+  const line = `raftkv lock job -- sh -ec 'echo started; raftkv ${command.replace('CLOSED', `${closedPort()}`)}'`;
+  const [code, output] = await machine.run(line);
+  expect({ code, output }).toEqual({ code: exitCode, output: expect.stringContaining('started') });
 });
 
 it('runs each night once if the job ends after midnight', async () => {

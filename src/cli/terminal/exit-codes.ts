@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
+import type { Invocation } from './invocation.ts';
 
 /** The exit codes with which `raftkv cli` and `raftkv lock` tell failures apart. Scripts depend on them. */
 
@@ -48,4 +49,12 @@ const EXIT_CODES: Partial<Record<RaftkvError['code'], number>> = {
 export function detailedExitCodeOf(thrown: unknown): number {
   const error = explainFileError(thrown) ?? thrown;
   return error instanceof RaftkvError ? (EXIT_CODES[error.code] ?? EXIT_REJECTED) : EXIT_OUTCOME_UNKNOWN;
+}
+
+/**
+ * `lock` passes its command's exit code on, and its own 65 and 69 mean that the command has not run. If `set -e` ended
+ * a half-finished script with one of them, its caller would take a retry for safe.
+ */
+export function exitCodeUnderLock(exitCode: number, { isUnderLock }: Invocation): number {
+  return isUnderLock && [EXIT_REJECTED, EXIT_UNAVAILABLE].includes(exitCode) ? EXIT_OUTCOME_UNKNOWN : exitCode;
 }

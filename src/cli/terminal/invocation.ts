@@ -7,6 +7,8 @@ export interface Invocation {
   readonly isJson?: boolean;
   /** Set for the commands whose exit code 1 is a result: the no of `cli`, or the code of the command that `lock` ran. */
   readonly hasDetailedExitCodes?: boolean;
+  /** Set for a `cli` whose exit code may become that of an enclosing `raftkv lock`; see `exitCodeUnderLock`. */
+  readonly isUnderLock?: boolean;
   /** The number of arguments after the first `--`, which Commander does not report. Undefined without one. */
   readonly literalArgumentCount?: number | undefined;
   /** Whether the command connects with a URL, and takes its certificates from variables. */

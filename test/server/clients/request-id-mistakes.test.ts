@@ -69,6 +69,7 @@ it('accepts empty fields next to the operations, and those that repeat the URL',
 
 it.each([
   ['PUT /items/a', { 'raftkv-ttl': '60' }],
+  ['DELETE /items/a', { 'raftkv-ttl': '60' }],
   ['GET /items?prefix=a', { 'if-match': '"1"' }],
   ['GET /items?position=7f-1', {}],
   ['GET /items?from=b', { accept: 'text/event-stream' }],

@@ -2,6 +2,7 @@ import { RaftkvError, reasonOf } from '../../../base/errors.ts';
 import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { printWarning } from '../../terminal/command.ts';
+import { exitCodeUnderLock } from '../../terminal/exit-codes.ts';
 import { EXIT_FAILURE, EXIT_OK, printBytes, printData, printError, rethrowWithRemedy } from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { splitOffCommand } from '../../terminal/separator.ts';
@@ -60,7 +61,8 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   if (words[0] === 'follow' && literalArgumentCount === 1 && /^[^-]/.test(words[1] ?? ''))
     printWarning('the word after -- is taken as the prefix; to run a command, put a prefix before --');
   try {
-    return await runCommands(words, options, await loadClientTarget(options));
+    const exitCode = await runCommands(words, options, await loadClientTarget(options));
+    return exitCodeUnderLock(exitCode, options.invocation);
   } catch (error) {
     if (options.json) printErrorAsJson(error);
     throw error;
