@@ -27,17 +27,23 @@ export interface LayoutOptions {
 /** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
 const STORE_MANAGED = '%/';
 
-/** Keeps all items in `namespace`, under the names that Keyv 6 would give them. */
-export function fixedLayout(items: Keyspace, namespace: string, separator: string): NamespaceLayout {
+/** Keeps all items in `namespace`, under the names that Keyv 6 would give them. Lists and clears those that pass `filter`. */
+export function fixedLayout(
+  items: Keyspace,
+  namespace: string,
+  separator: string,
+  filter?: (name: string) => boolean,
+): NamespaceLayout {
   const namePrefix = namespace + separator;
   return {
     get: async (key) => items.get(namePrefix + toName(key)),
     set: async (key, value, options) => items.set(namePrefix + toName(key), value, options),
     delete: async (key) => items.delete(namePrefix + toName(key)),
     async *entries() {
-      for await (const [name, item] of items.entries(namePrefix)) yield [name.slice(namePrefix.length), item];
+      for await (const [name, item] of items.entries(namePrefix))
+        if (filter?.(name) ?? true) yield [name.slice(namePrefix.length), item];
     },
-    clear: async () => items.clear(namePrefix),
+    clear: async () => items.clear(namePrefix, filter),
   };
 }
 
@@ -52,6 +58,8 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: Ke
   const items = openKeyspace(client, prefix);
   const managed = openKeyspace(client, prefix, STORE_MANAGED);
   const managedLayout = (namespace: string) => fixedLayout(managed, namespace, separator);
+  const filteredLayout = async (namespace: string) =>
+    fixedLayout(managed, namespace, separator, await usage.ownNamesOf(namespace, separator));
   /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
   const managedLayoutOf = (key: string): NamespaceLayout | null => {
     const { namespace, isShared } = usage;
@@ -91,7 +99,7 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: Ke
       const filter = await filterOf(namespace);
       for await (const entry of items.entries(namespace ? `${namespace}:` : ''))
         if (filter?.(entry[0]) ?? true) yield entry;
-      if (namespace) yield* managedLayout(namespace).entries(namespace);
+      if (namespace) yield* (await filteredLayout(namespace)).entries(namespace);
     },
     // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
     async clear() {
@@ -99,7 +107,8 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: Ke
       const { namespace } = usage;
       const filter = await filterOf(namespace);
       if (!namespace) return items.clear('', filter);
-      await allWrites([items.clear(`${namespace}:`, filter), managedLayout(namespace).clear()]);
+      const own = await filteredLayout(namespace);
+      await allWrites([items.clear(`${namespace}:`, filter), own.clear()]);
     },
   };
 }

@@ -5,7 +5,7 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { Client } from '../client/main.ts';
 
-/** The namespaces that a client's stores have been assigned, each with its store's prefix and a final colon. */
+/** The namespaces that a client's stores have been assigned, each with its store's prefix. */
 const namespacesByClient = new WeakMap<Client, Set<string>>();
 
 export class KeyvUsage {
@@ -14,6 +14,9 @@ export class KeyvUsage {
   readonly #clientNamespaces: Set<string>;
   /** The namespaces that later Keyv instances have overwritten on this store. */
   readonly #earlier = new Set<string>();
+  #hasKeyv = false;
+  /** The namespace of the previous Keyv, as it was when the latest listener was added. */
+  #beforeListener: string | undefined;
 
   constructor(client: Client, prefix: string, readNamespace: () => string | undefined) {
     this.#prefix = prefix;
@@ -33,10 +36,18 @@ export class KeyvUsage {
   }
 
   /** Each Keyv adds a listener just before it assigns its namespace. */
-  noteListener(hasKeyv: boolean): void {
-    if (hasKeyv) this.#earlier.add(this.namespace);
+  noteListener(): void {
+    if (this.#hasKeyv) this.#beforeListener = this.namespace;
+  }
+
+  /** A Keyv has been attached, so the latest listener was its own, and not the application's. */
+  noteKeyv(): void {
+    if (this.#beforeListener !== undefined) this.#earlier.add(this.#beforeListener);
+    this.#beforeListener = undefined;
+    this.#hasKeyv = true;
+    // Libraries may assign the namespace right after they have created the Keyv.
     void Promise.resolve().then(() => {
-      if (this.namespace) this.#clientNamespaces.add(`${this.#prefix}${this.namespace}:`);
+      if (this.namespace) this.#clientNamespaces.add(this.#prefix + this.namespace);
     });
   }
 
@@ -55,11 +66,13 @@ export class KeyvUsage {
    * Returns a test for the names that start like those of `namespace`, but belong to no longer namespace that this
    * client uses, as `users:carts:1` does for `users`. Returns undefined if there is no such namespace.
    */
-  async ownNamesOf(namespace: string | undefined): Promise<((name: string) => boolean) | undefined> {
-    // Lets `noteListener` finish for the instances that were only just created.
+  async ownNamesOf(namespace: string | undefined, separator = ':'): Promise<((name: string) => boolean) | undefined> {
+    // Lets `noteKeyv` finish for the instances that were only just created.
     await Promise.resolve();
-    const own = namespace ? `${this.#prefix}${namespace}:` : this.#prefix;
-    const nested = [...this.#clientNamespaces].filter((other) => other !== own && other.startsWith(own));
+    const own = namespace ? this.#prefix + namespace + separator : this.#prefix;
+    const nested = [...this.#clientNamespaces]
+      .map((other) => other + separator)
+      .filter((other) => other !== own && other.startsWith(own));
     if (nested.length === 0) return undefined;
     return (name) => !nested.some((other) => (this.#prefix + name).startsWith(other));
   }

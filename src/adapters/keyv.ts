@@ -113,12 +113,17 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   };
 
   const store: KeyvStoreAdapter = {
-    // Keyv 5 offers `iterator` only if it knows the dialect of the store.
-    opts: { dialect: 'etcd' },
-    // Each Keyv calls this once, before it assigns its namespace.
+    opts: {
+      // Keyv 5 offers `iterator` only if it knows the dialect of the store, and reads that once, when it is attached.
+      get dialect() {
+        usage.noteKeyv();
+        return 'etcd';
+      },
+    },
+    // Each Keyv calls this once, before it assigns its namespace. The application may call it too.
     on(event, listener) {
       events.on(event, listener);
-      usage.noteListener('namespace' in store);
+      usage.noteListener();
       renewIterator();
       return store;
     },

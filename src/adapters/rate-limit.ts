@@ -3,15 +3,13 @@
  * and whose TTL is the window. `incr` does not return the TTL, so reset times are read separately and cached.
  *
  * Limiters that share a counter reset each other, so the default keys contain the window and the limit, which are the
- * same in every process: `limit:%/60000/100:visitor`. Version 1 counted in `limit:visitor`. Such a count is added until
- * it expires, or an upgrade would give every visitor a new allowance.
+ * same in every process: `limit:%/60000/100:visitor`.
  */
 import { RaftkvError } from '../base/errors.ts';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { runMultiStep, type TrackWrite } from '../client/multi-step.ts';
 import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
-import { listKeys } from '../client/wrappers.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, ttlOptions } from './keyspace.ts';
 
 /** The default of express-rate-limit. */
@@ -51,8 +49,6 @@ const SIGNATURES: Signatures<Omit<RateLimitStore, 'shutdown'>> = {
 interface Window {
   hits: number;
   readonly resetMs: number;
-  /** The count under the key of version 1. Once it is 0, it is not read again in this window. */
-  inheritedHits?: number;
 }
 
 /** Frameworks pass all of their options to `init`. Their `limit` may be a function. */
@@ -60,6 +56,9 @@ interface Policy {
   readonly windowMs: number;
   readonly limit?: unknown;
 }
+
+/** For the default counters of a client, by prefix: the store that was initialized for them, or null if several were. */
+const ownersByClient = new WeakMap<Client, Map<string, RateLimitStore | null>>();
 
 function sectionOf({ windowMs, limit }: Policy): string {
   return `${SECTION_MARK}${windowMs}${typeof limit === 'number' ? `/${limit}` : ''}:`;
@@ -76,14 +75,12 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
   const { prefix } = options;
   const openCounters = (policy: Policy) =>
     prefix === undefined ? openKeyspace(client, DEFAULT_PREFIX, sectionOf(policy)) : openKeyspace(client, prefix);
-  const inherited = prefix === undefined ? openKeyspace(client, DEFAULT_PREFIX) : undefined;
   let items = openCounters({ windowMs: DEFAULT_WINDOW_MS });
   let windowTtl = ttlOptions(DEFAULT_WINDOW_MS);
   let givenWindowMs: number | undefined;
   /** By key, oldest first. */
   const windows = new Map<string, Window>();
 
-  const hitsOf = (item: Item | null | undefined) => Number(item?.value ?? 0);
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
   /** Returns the reset time. A counter that someone has set without a TTL would otherwise block its visitor forever. */
   const ensureWindow = async (key: string, item: Item | null) => {
@@ -118,18 +115,14 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
     cached.hits = hits;
     return { ...cached };
   };
-  const countAllHits = async (name: string, track: TrackWrite): Promise<HitCount> => {
-    const key = items.keyOf(name);
-    const reading = windows.get(key)?.inheritedHits === 0 ? undefined : inherited?.get(name);
-    const [inheritedItem, { hits, resetMs }] = await Promise.all([reading, countHit(key, track)]);
-    const inheritedHits = hitsOf(inheritedItem);
-    const window = windows.get(key);
-    if (window !== undefined) window.inheritedHits = inheritedHits;
-    return { totalHits: hits + inheritedHits, resetTime: new Date(resetMs) };
-  };
-  const clearInherited = async (track: TrackWrite) => {
-    for await (const key of listKeys(client, DEFAULT_PREFIX))
-      if (!key.startsWith(DEFAULT_PREFIX + SECTION_MARK)) await track(client.delete(key));
+  const owners = ownersByClient.get(client) ?? new Map<string, RateLimitStore | null>();
+  ownersByClient.set(client, owners);
+  const isShared = () => prefix === undefined && owners.has(items.fullPrefix) && owners.get(items.fullPrefix) !== store;
+  /** A reset after each successful request would let unlimited requests through the other limiter. */
+  const checkUnshared = () => {
+    if (!isShared()) return;
+    const message = 'another limiter has the same window and limit, so its counters would be reset too';
+    throw new RaftkvError('REQUEST_INVALID', message, 'Give each limiter its own prefix.');
   };
 
   const store: RateLimitStore = {
@@ -145,34 +138,32 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
         windowTtl = ttlOptions(windowMs);
         items = openCounters(policy);
         store.prefix = items.fullPrefix;
+        if (prefix === undefined) owners.set(items.fullPrefix, isShared() ? null : store);
       }
       if (windowMs === earlierMs) return;
       const message = `one store cannot count windows of both ${earlierMs} ms and ${windowMs} ms`;
       throw new RaftkvError('REQUEST_INVALID', message, 'Call rateLimitStore once for each limiter.');
     },
     async get(key) {
-      const [own, inheritedItem] = await Promise.all([items.get(key), inherited?.get(key)]);
-      const item = own ?? inheritedItem;
-      if (!item) return undefined;
-      return { totalHits: hitsOf(own) + hitsOf(inheritedItem), resetTime: new Date(resetTimeOf(item)) };
+      const item = await items.get(key);
+      return item === null ? undefined : { totalHits: Number(item.value), resetTime: new Date(resetTimeOf(item)) };
     },
-    increment: async (key) => runMultiStep((track) => countAllHits(key, track)),
+    async increment(key) {
+      const { hits, resetMs } = await runMultiStep((track) => countHit(items.keyOf(key), track));
+      return { totalHits: hits, resetTime: new Date(resetMs) };
+    },
     async decrement(key) {
       await client.incr(items.keyOf(key), -1, windowTtl);
     },
     async resetKey(key) {
+      checkUnshared();
       windows.delete(items.keyOf(key));
-      await runMultiStep(async (track) => {
-        const [inheritedItem] = await Promise.all([inherited?.get(key), track(items.delete(key))]);
-        if (inheritedItem) await inherited?.delete(key);
-      });
+      await items.delete(key);
     },
     async resetAll() {
+      checkUnshared();
       windows.clear();
-      await runMultiStep(async (track) => {
-        await track(items.clear(''));
-        if (inherited) await clearInherited(track);
-      });
+      await items.clear('');
     },
   };
   return checkMethods('rateLimitStore', SIGNATURES, store);

@@ -101,7 +101,8 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
 
 /** Other options may be meant for another driver, but a bare number or the client's `ttlSeconds` is a lost TTL. */
 function itemTtlOf(options: WriteOptions = {}): UnstorageOptions['ttl'] {
-  if (typeof options === 'object' && options?.ttlSeconds === undefined) return options?.ttl;
+  if (typeof options === 'object' && (options?.ttl !== undefined || options?.ttlSeconds === undefined))
+    return options?.ttl;
   throw new RaftkvError('REQUEST_INVALID', 'unstorage takes a TTL only as the option ttl', 'Pass { ttl: seconds }.');
 }
 

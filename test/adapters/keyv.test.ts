@@ -201,3 +201,30 @@ it.each(['', 'users'])('leaves the items of a nested namespace to its own Keyv, 
   await carts.clear();
   expect(await carts.get('1')).toBeUndefined();
 });
+
+it('clears a Keyv whose namespace changed after the application added a listener to its store', async () => {
+  const { users } = await newNamespaces();
+  users.store.on('error', () => {});
+  users.namespace = 'people';
+  await users.set('1', 'Ada');
+  expect(await entriesOf(users)).toEqual({ 1: 'Ada' });
+  await users.clear();
+  expect(await users.get('1')).toBeUndefined();
+});
+
+it('clears through a store that was assigned a namespace before its Keyv', async () => {
+  const store = Object.assign(keyvStore(await newLibraryClient()), { namespace: 'app' });
+  const keyv = new Keyv({ store, throwOnErrors: true });
+  await keyv.set('1', 'Ada');
+  await keyv.clear();
+  expect(await keyv.get('1')).toBeUndefined();
+});
+
+it('leaves the items of a nested namespace to its own Keyv with useKeyPrefix: false', async () => {
+  const { open, users } = await newUnprefixed();
+  const carts = open('users::carts');
+  await Promise.all([users.set('1', 'Ada'), carts.set('1', 'tea')]);
+  expect(await entriesOf(users)).toEqual({ 1: 'Ada' });
+  await users.clear();
+  expect([await users.get('1'), await carts.get('1')]).toEqual([undefined, 'tea']);
+});

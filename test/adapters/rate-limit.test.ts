@@ -148,7 +148,7 @@ it("has a type that is interchangeable with express-rate-limit's", () => {
   expectTypeOf<keyof Store>().toEqualTypeOf<keyof RateLimitStore>();
 });
 
-function openDefault(client: Client, options: { windowMs: number; limit?: number }) {
+function openDefault(client: Client, options: { windowMs: number; limit?: number | (() => number) }) {
   const store = rateLimitStore(client);
   rateLimit({ ...options, store });
   return store;
@@ -174,19 +174,35 @@ it('does not let express-rate-limit mistake two default limiters for a double co
   expect(logged).not.toHaveBeenCalled();
 });
 
-it('adds a running count of version 1 to that of a default limiter, until it ends or is reset', async () => {
+it("keeps a limiter with the prefix 'limit:' out of a default limiter's counts and resets", async () => {
   const client = await newLibraryClient();
-  const store = openDefault(client, { windowMs: 3_600_000 });
-  for (const name of ['ada', 'bob', 'eve']) await client.incr(`limit:${name}`, 2, { ttlSeconds: 600 });
-  const hit = async (name: string) => (await store.increment(name)).totalHits;
-  expect((await store.get?.('ada'))?.totalHits).toBe(2);
-  expect([await hit('ada'), await hit('ada')]).toEqual([3, 4]);
-  await client.delete('limit:ada');
-  expect(await hit('ada')).toBe(3);
-  await store.resetKey('bob');
-  expect(await hit('bob')).toBe(1);
+  const [named, store] = [rateLimitStore(client, { prefix: 'limit:' }), openDefault(client, { windowMs: 3_600_000 })];
+  named.init?.({ windowMs: 3_600_000 });
+  await named.increment('ada');
+  expect((await store.increment('ada')).totalHits).toBe(1);
+  await store.resetKey('ada');
   await store.resetAll?.();
-  expect(await hit('eve')).toBe(1);
+  expect(await client.get('limit:ada')).toBe('1');
+});
+
+it.each([3, () => 3])('refuses to reset counters that default limiters share, with the limit %s', async (limit) => {
+  const client = await newLibraryClient();
+  const stores = [1, 2].map(() => openDefault(client, { windowMs: 3_600_000, limit }));
+  for (const store of stores) {
+    await store.increment('ada');
+    await expect(store.resetKey('ada')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+    await expect(store.resetAll?.()).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+  }
+  expect((await stores[0]?.get?.('ada'))?.totalHits).toBe(2);
+});
+
+it('resets counters that limiters share through a prefix', async () => {
+  const { client, store } = await newStore(60_000);
+  const other = rateLimitStore(client, { prefix: 'login:' });
+  other.init?.({ windowMs: 60_000 });
+  await store.increment('ada');
+  await other.resetKey('ada');
+  expect(await store.get?.('ada')).toBeUndefined();
 });
 
 it.each([

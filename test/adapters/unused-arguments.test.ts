@@ -53,3 +53,9 @@ it('refuses a TTL that unstorage would not apply, but not the options of other d
   await storage.setItem('b', 'x', { headers: {} });
   expect(await storage.getKeys('', { maxDepth: 1 })).toEqual(['b']);
 });
+
+it("applies unstorage's ttl if the options also have a ttlSeconds for another driver", async () => {
+  const storage = createStorage({ driver: raftkvDriver({ client: await newLibraryClient() }) });
+  await storage.setItem('a', 'x', { ttl: 3_600, ttlSeconds: 60 });
+  expect((await storage.getMeta('a')).ttl).toBeGreaterThan(3_000);
+});
