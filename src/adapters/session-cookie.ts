@@ -12,30 +12,12 @@ export const RENEWAL_MARGIN_MS = 1_000;
 /** express-session recomputes `originalMaxAge` from two clock readings on every request, so it drifts slightly. */
 const MAX_AGE_TOLERANCE_MS = 1_000;
 
-/**
- * The 0.2.0 adapter treats a session as expired once its stored `cookie.expires` has passed, whatever its TTL. That
- * date is therefore stored one lifetime late, which leaves time for renewals that change only the TTL. The TTL still
- * ends the session. The real date is in `cookie.exactExpires`, which express-session drops when 0.2.0 saves the cookie.
- */
-export function stringifyPadded(data: SessionData): string {
-  const msLeft = cookieMsLeft(data);
-  if (msLeft === null) return JSON.stringify(data);
-  const cookie: { readonly expires: string } = JSON.parse(JSON.stringify(data.cookie));
-  const expires = new Date(Date.now() + 2 * msLeft);
-  return JSON.stringify({ ...data, cookie: { ...cookie, expires, exactExpires: cookie.expires } });
-}
-
+/** Version 1 stores a `cookie.expires` that is one lifetime late, and the real date in `cookie.exactExpires`. */
 export function parsePadded(text: string): SessionData {
   const data: SessionData & { readonly cookie?: { exactExpires?: string } } = JSON.parse(text);
   if (data.cookie?.exactExpires === undefined) return data;
   const { exactExpires, ...cookie } = data.cookie;
   return Object.assign(data, { cookie: Object.assign(cookie, { expires: exactExpires }) });
-}
-
-/** Whether the 0.2.0 adapter would expire the session in `item` before the cookie of `renewed` expires. */
-export function outlivesStoredDate(renewed: SessionData, item: Item): boolean {
-  const storedMs = cookieMsLeft(JSON.parse(item.value.toString()));
-  return storedMs !== null && (cookieMsLeft(renewed) ?? 0) > storedMs;
 }
 
 /** Like `cookieMsLeft`, for the session that is stored in `item`, including its renewals. */

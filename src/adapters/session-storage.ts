@@ -3,8 +3,7 @@
  *
  * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
  * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
- * value is rewritten if the request changed the cookie itself, which express-session does not count as a change, and
- * once per cookie lifetime for the 0.2.0 adapter (see `stringifyPadded`).
+ * value is rewritten if the request changed the cookie itself, which express-session does not count as a change.
  */
 import { isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
@@ -19,12 +18,10 @@ import {
   hasWholeLifetime,
   isSameCookie,
   isSameMaxAge,
-  outlivesStoredDate,
   parsePadded,
   RENEWAL_MARGIN_MS,
   refreshCookieExpiry,
   renewedCookieMsLeft,
-  stringifyPadded,
   withRenewedCookie,
 } from './session-cookie.ts';
 import { createSessionQueue, type Stored } from './session-queue.ts';
@@ -72,9 +69,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const { disableTTL = false, disableTouch = false, touchAfter = 0 } = options;
   const items = openKeyspace(client, prefix);
   const expiresWithCookie = !disableTTL && typeof ttl === 'number';
-  // Only sessions that are renewed, and stored as the 0.2.0 adapter would store them, need the padded date.
-  const isPadded = expiresWithCookie && !disableTouch && options.serializer === undefined;
-  const { serializer = { parse: parsePadded, stringify: isPadded ? stringifyPadded : JSON.stringify } } = options;
+  const { serializer = { parse: parsePadded, stringify: JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
   /** The id under which a request has stored its new session. */
   const createdIds = new WeakMap<object, string>();
@@ -155,9 +150,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
     if (isChanged) return saveCookie(id, data, item);
     if (!isExtension || !isSameMaxAge(given, current)) return false;
-    if (!isPadded || !outlivesStoredDate(data, item)) return items.renew(id, item, renewal);
-    Object.assign(stored.cookie, { expires: cookie.expires });
-    return items.replace(id, item, serializer.stringify(stored), renewal);
+    return items.renew(id, item, renewal);
   }
 
   async function* entries() {

@@ -416,36 +416,33 @@ describe('touchAfter', () => {
   });
 });
 
-describe('a session that is shared with the 0.2.0 adapter', () => {
-  /** That adapter's rule: the item exists, and its stored date has not passed. */
-  const isAliveForReleased = (text: string | null) =>
-    text !== null && Date.parse(JSON.parse(text).cookie.expires) > Date.now();
-
-  it.each(['this version', '0.2.0'])('lasts for both as long as it is renewed, if %s saved it', async (writer) => {
-    const { client, advance, request } = await newApp();
-    if (writer === '0.2.0') await client.setJson('session:id', dataOf(MINUTE_MS, { user: 'ada' }), { ttlSeconds: 60 });
-    for (const idleMs of [5_000, 59_000, 20_000, 59_000, 59_000, 1_000, 59_000]) {
-      advance(idleMs);
-      expect(isAliveForReleased(await client.get('session:id'))).toBe(true);
-      expect(await request()).toBe('ada');
+describe('a stored session', () => {
+  it('has the real date, and can be renewed, if version 1 stored it with a later one', async () => {
+    const { client, store, advance } = await newClockedStore();
+    const saved = JSON.parse(JSON.stringify(dataOf(MINUTE_MS, { user: 'ada' })));
+    const dates = { expires: new Date(Date.now() + 2 * MINUTE_MS), exactExpires: saved.cookie.expires };
+    await client.setJson('session:a', { ...saved, cookie: { ...saved.cookie, ...dates } }, { ttlSeconds: 60 });
+    expect(await store.get('a')).toEqual(saved);
+    for (let renewals = 0; renewals < 4; renewals++) {
+      advance(50_000);
+      await store.touch('a', dataOf(MINUTE_MS));
     }
+    expect(await store.get('a')).toMatchObject({ user: 'ada' });
     advance(MINUTE_MS + 2_000);
-    // The store learns the time from a write.
-    await client.touch('tick');
-    expect(await client.get('session:id')).toBeNull();
+    expect(await store.get('a')).toBeNull();
   });
 
-  it('is rewritten at most once per cookie lifetime', async () => {
+  it('is not rewritten by renewals', async () => {
     const { replica, advance, request } = await newApp();
     replica.proposals = [];
     for (let elapsedMs = 0; elapsedMs < 3 * MINUTE_MS; elapsedMs += 10_000) {
       advance(10_000);
-      await request();
+      expect(await request()).toBe('ada');
     }
-    expect(replica.proposals.filter((write) => /^(set|cas)/.test(write))).toHaveLength(2);
+    expect(replica.proposals.filter((write) => /^(set|cas)/.test(write))).toEqual([]);
   });
 
-  it('keeps a write that lands between the read and the rewrite of a renewal', async () => {
+  it('keeps a write that lands between the read and the write of a renewal', async () => {
     const { client, store, advance } = await newClockedStore();
     await client.setJson('session:a', dataOf(MINUTE_MS, { cart: 'old' }), { ttlSeconds: 60 });
     advance(30_000);
@@ -456,10 +453,11 @@ describe('a session that is shared with the 0.2.0 adapter', () => {
     expect(await store.get('a')).toMatchObject({ cart: 'new' });
   });
 
-  it('is read back exactly as it was saved', async () => {
-    const { store } = await newClockedStore();
+  it('is stored and read back exactly as it was saved', async () => {
+    const { client, store } = await newClockedStore();
     const data = dataOf(MINUTE_MS, { user: 'ada' });
     await store.set('a', data);
+    expect(await client.get('session:a')).toBe(JSON.stringify(data));
     expect(await store.get('a')).toEqual(JSON.parse(JSON.stringify(data)));
   });
 });

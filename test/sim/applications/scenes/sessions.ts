@@ -183,7 +183,7 @@ export const sessionScripts: Scripts = {
     }
   },
 
-  async 'touch never shortens a session, and moves the stored date only when it is due'(s) {
+  async 'touch never shortens a session, and changes only its TTL'(s) {
     const store = sessionStore(await s.warmUp());
     await store.set(ID, newSession(2_000));
     const [slow, first] = [await beginRequest(store), await s.other.getItem(KEY)];
@@ -193,8 +193,7 @@ export const sessionScripts: Scripts = {
     s.equal('the item', await s.other.getItem(KEY), { ...first, ttlSeconds: 3 });
     await s.sleep(1_000);
     await (await beginRequest(store)).end();
-    const storedMs = Number(new Date((await s.other.getJson<Data>(KEY))?.cookie.expires ?? 0));
-    s.between('the time until the stored date', storedMs - Date.now(), 2_000, 4_000);
+    s.equal('the item after its stored date', await s.other.getItem(KEY), { ...first, ttlSeconds: 3 });
   },
 
   async 'a slow save never brings a session back'(s) {
