@@ -27,7 +27,7 @@ interface VersionSupport {
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
-  protocolMin: 5,
+  protocolMin: 10,
   protocolMax: 10,
   logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10],
 };
@@ -38,6 +38,14 @@ export const NEWER_DATA_REMEDY = 'Start the release of raftkv that wrote it, or 
 /** Returns the highest cluster level supported by both this binary and a peer with protocol `protocolMax`. */
 export function highestLevelForProtocol(protocolMax: number): number {
   return supportedVersions.logLevels.findLast((level) => level <= protocolMax) ?? FIRST_LEVEL;
+}
+
+/**
+ * Returns the base level: the lowest cluster level at which this binary writes. Every peer that can connect supports
+ * it, so a leader raises a lower level to it without waiting for anyone.
+ */
+export function baseLevel(): number {
+  return highestLevelForProtocol(supportedVersions.protocolMin);
 }
 
 /** Returns the highest cluster level that this binary supports. */

@@ -2,6 +2,7 @@ import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { DurationHistogram } from '../../src/base/metrics.ts';
+import { baseLevel } from '../../src/base/versions.ts';
 import { createRegistrationBatch } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { type Item, Op, type ResultCode } from '../../src/kv/operations/operations.ts';
@@ -63,7 +64,7 @@ export function contextOf({ limits, timing, ...fakes }: Fakes = {}): MutableCont
     logger: silentLogger,
     wal: new FakeWal(),
     transport: { isUp: () => true, send: () => true, problemOf: () => NO_PROBLEM },
-    stateMachine: new StateMachine(),
+    stateMachine: machineAtBaseLevel(),
     metrics: newMetrics(),
     ...fakes,
   };
@@ -300,4 +301,11 @@ export class FakeWal implements Wal {
 /** Resolves after all pending microtasks have run. */
 export function microtasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
+}
+
+/** An empty state machine at the level from which a node sends writes. */
+export function machineAtBaseLevel(): StateMachine {
+  const machine = new StateMachine();
+  machine.raiseLevel(baseLevel());
+  return machine;
 }

@@ -1,7 +1,7 @@
 /**
  * The production code that a simulated node runs: startup from disk, the client port, and its side of the handshake.
  */
-export { highestSupportedLevel, supportedVersions } from '../../src/base/versions.ts';
+export { baseLevel, highestSupportedLevel, supportedVersions } from '../../src/base/versions.ts';
 export { largeTable } from '../../src/kv/client-sessions/table.ts';
 export { openReplica } from '../../src/replica/assembly/open-replica.ts';
 export { StallDetector } from '../../src/server/diagnostics/stall-detector.ts';

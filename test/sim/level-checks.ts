@@ -14,8 +14,8 @@ import type { World } from './world.ts';
 
 /**
  * Invariants of mixed-version clusters (docs/internals/formats.md). A node never holds an entry or state of a cluster
- * level that its version does not support, and never connects to a node that does. A leader raises the level only when
- * all members have supported it for long enough, or an operator requests it.
+ * level that its version does not support, and never connects to a node that does. A leader raises the level above the
+ * base level only when all members have supported it for long enough, or an operator requests it.
  */
 
 /** What an incarnation has learned from another node's handshakes. */
@@ -127,6 +127,8 @@ export class LevelChecks {
   /** Checks what a leader must know about each member before it appends a level entry. */
   #checkRaise(incarnation: Incarnation, core: Core, level: number): void {
     this.#world.trace(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
+    // Every node that can connect supports the base level.
+    if (level <= incarnation.binary.baseLevel()) return;
     const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
     const activeConfigurations = [committedIn(core), ...later.map(({ configuration }) => configuration)];
     const others = activeConfigurations

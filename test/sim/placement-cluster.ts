@@ -1,6 +1,5 @@
 import { DEFAULT_LIMITS } from '../../src/replica/limits.ts';
 import { Random } from '../support/random.ts';
-import { newer } from './binaries.ts';
 import { ClusterChecks } from './checks.ts';
 import { Network } from './network.ts';
 import { SimNode } from './node.ts';
@@ -10,10 +9,8 @@ import { World } from './world.ts';
 const KIB = 1024;
 const SEED = 1;
 const WRITE = Buffer.from('set key 0 0 1\r\nv\r\n');
-/** A node that announces the peer protocol of release 0.5.0, which has no latency probes. */
-const OLD_BINARY = { ...newer, supportedVersions: { ...newer.supportedVersions, protocolMax: 7 } };
 
-function healthyPlanOf(nodeIds: readonly number[], probeIntervalMs = DEFAULT_LIMITS.probeIntervalMs): Plan {
+function healthyPlanOf(nodeIds: readonly number[]): Plan {
   const plan = planOf(SEED, false);
   const lossless = { breaks: 0, duplicated: 0, reordered: 0 };
   const fast = { min: 0.05, max: 0.5 };
@@ -37,7 +34,7 @@ function healthyPlanOf(nodeIds: readonly number[], probeIntervalMs = DEFAULT_LIM
     limits: {
       ...plan.limits,
       ...DEFAULT_LIMITS,
-      probeIntervalMs,
+      probeIntervalMs: DEFAULT_LIMITS.probeIntervalMs,
       pendingWriteBytesMax: 1 << 26,
       batchBytesMax: 8 * KIB,
       walBlockBytesMax: 64 * KIB,
@@ -62,16 +59,14 @@ export class PlacementCluster {
   readonly first: SimNode;
   readonly #firstTerm: number;
 
-  /** Must not be called from a microtask. The nodes in `oldIds` send no probes. */
-  constructor(size: number, oldIds: readonly number[] = []) {
+  /** Must not be called from a microtask. */
+  constructor(size: number) {
     const random = new Random(SEED, 2);
     const plan = healthyPlanOf(Array.from({ length: size }, (_, i) => i + 1));
     this.network = new Network(this.world, random.fork(1), plan.network);
     const checks = new ClusterChecks(this.world, plan, this.network);
     this.nodes = plan.nodeIds.map((id) => {
-      const ownPlan = oldIds.includes(id) ? healthyPlanOf(plan.nodeIds, Infinity) : plan;
-      const node = new SimNode(id, this.world, ownPlan, random.fork(10 + id), this.network, checks);
-      if (oldIds.includes(id)) node.binary = OLD_BINARY;
+      const node = new SimNode(id, this.world, plan, random.fork(10 + id), this.network, checks);
       node.start();
       return node;
     });

@@ -107,8 +107,6 @@ export interface Plan {
   readonly upgrade: UpgradePlan | null;
   /** Whether clients log in, as several users. */
   readonly hasLogins: boolean;
-  /** Until this time, the cluster stays below the level that records authors; 0 if it is not held back. */
-  readonly authorsFromMs: number;
   /** A session limit so low that clients evict each other's sessions; null for the real limit. */
   readonly sessionsMax: number | null;
   /** The average time between two faults. */
@@ -235,10 +233,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const spares = sustainedFault === 'staleConfig' ? 2 : changesMembers ? random.pick([1, 2, 4]) : 0;
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
-  const logins = new Random(seed, 18);
-  const hasLogins = logins.chance(LOGINS_SHARE);
-  // The reconnects that end the delay would count against the limits that a sustained fault must keep.
-  const isLevelLate = hasLogins && sustainedFault === null && logins.chance(0.5);
+  const hasLogins = new Random(seed, 18).chance(LOGINS_SHARE);
   return {
     seed,
     nodeIds,
@@ -299,7 +294,6 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
     upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
     hasLogins,
-    authorsFromMs: isLevelLate ? faultPhaseMs * logins.between(0.1, 0.5) : 0,
     sessionsMax: new Random(seed, 31).pick([null, null, null, null, null, null, 1, 2, 4]),
     faultIntervalMs: electionTimeoutMs * random.pick([0.3, 1, 2, 4]),
     faultPhaseMs,

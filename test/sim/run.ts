@@ -2,7 +2,6 @@ import { Random } from '../support/random.ts';
 import { newer, older } from './binaries.ts';
 import { ClusterChecks } from './checks.ts';
 import { Client } from './clients.ts';
-import { holdLevelBack } from './delayed-level.ts';
 import { rollBackFollowerDisk } from './disk-rollback.ts';
 import { checkDiskUsage } from './disk-usage.ts';
 import { FaultCounts } from './fault-counts.ts';
@@ -93,7 +92,6 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   const parts = [operator, directories, upgrades, checks] as const;
   const faults = new Faults(world, plan, random.fork(3), nodes, network, ...parts, faultCounts);
 
-  const releaseLevel = holdLevelBack(world, plan, network);
   const { misconfiguration } = plan;
   for (const node of nodes)
     world.after(node.id === misconfiguration?.late ? misconfiguration.lateMs : 0, () => node.start());
@@ -117,7 +115,6 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
     sustainFault(world, plan, random, affected, network, faults, checks, history, onInjected);
   }
 
-  releaseLevel();
   const raisesDuringFaults = checks.levels.raises;
   world.trace(() => 'the fault phase is over');
   faults.end();

@@ -17,8 +17,8 @@ describe('the simulator', () => {
     }
   });
 
-  it('verifies that sessions are protected from other users after the cluster level is raised during faults', async () => {
-    const has = ({ authorsFromMs, faults }: Plan) => authorsFromMs > 0 && faults.includes('kill');
+  it('verifies that sessions are protected from other users during faults', async () => {
+    const has = ({ hasLogins, faults }: Plan) => hasLogins && faults.includes('kill');
     await runUntilInjected('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
   });
 

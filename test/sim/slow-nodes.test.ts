@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
 import { PlacementCluster } from './placement-cluster.ts';
 import { outsideMicrotask } from './seeds.ts';
 
@@ -7,8 +6,8 @@ const MOVE_MS_MAX = 6000;
 /** Longer than the first wait of every placement rule. */
 const SETTLED_MS = 40_000;
 
-function simulate(size: number, test: (cluster: PlacementCluster) => void, oldIds: number[] = []): Promise<void> {
-  return outsideMicrotask(() => test(new PlacementCluster(size, oldIds)));
+function simulate(size: number, test: (cluster: PlacementCluster) => void): Promise<void> {
+  return outsideMicrotask(() => test(new PlacementCluster(size)));
 }
 
 function expectOneMove(cluster: PlacementCluster, slowPositions: number[]): void {
@@ -139,25 +138,6 @@ it('moves leadership ever more rarely if the slowness follows it', { tags: 'long
     expect(cluster.elections).toBeLessThanOrEqual(9);
     expect(cluster.elections).toBeGreaterThan(2);
   }),
-);
-
-it.each([
-  [3, 0],
-  [5, 1],
-])('never probes an older release, and settles %i nodes after %i elections', { tags: 'long' }, (size, elections) =>
-  simulate(
-    size,
-    (cluster) => {
-      const kindsReceived = new Set<number | undefined>();
-      cluster.network.onDelivery = (_from, to, frame) => to === size && kindsReceived.add(frame[0]);
-      cluster.slowDown([0], 100);
-      cluster.run(SETTLED_MS);
-      expect(cluster.elections).toBe(elections);
-      expect(kindsReceived).toContain(MESSAGE_KIND_CODES.heartbeat);
-      expect(kindsReceived).not.toContain(MESSAGE_KIND_CODES.latencyProbe);
-    },
-    [size],
-  ),
 );
 
 it("does not make a follower's clients wait for its slow disk in a busy cluster", { tags: 'long' }, () =>

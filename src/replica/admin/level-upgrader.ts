@@ -2,7 +2,7 @@
 
 import { RaftkvError } from '../../base/errors.ts';
 import { nodesText } from '../../base/format.ts';
-import { highestLevelForProtocol, highestSupportedLevel, supportedVersions } from '../../base/versions.ts';
+import { baseLevel, highestLevelForProtocol, highestSupportedLevel, supportedVersions } from '../../base/versions.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
@@ -68,6 +68,8 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     const { to, obstacle } = this.#planUpgrade();
     const isDue = this.#pendingRequests > 0 || this.#msUntilAutoUpgrade(nowMs) === 0;
     if (to > this.#level && obstacle === null && isDue) this.#propose(to);
+    // An absent member cannot return without support for the base level, because the handshake would refuse it.
+    else if (this.#level < baseLevel()) this.#propose(baseLevel());
   }
 
   /**
@@ -99,7 +101,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
 
   /** Returns the value of `ReplicaStatus.nextLevel`. */
   nextLevel(): NextLevel | null {
-    if (this.core.leading === null) return null;
+    if (this.core.leading === null || this.#level < baseLevel()) return null;
     const { clock, limits } = this.context;
     const { to, obstacle } = this.#planUpgrade();
     if (to > this.#level)

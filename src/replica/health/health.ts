@@ -2,6 +2,7 @@
 // describes them for the log and the status report.
 
 import { nodesText } from '../../base/format.ts';
+import { baseLevel } from '../../base/versions.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import {
@@ -81,7 +82,23 @@ export class HealthReporter extends Component {
       nodeListConflict === '' ? foreign?.text || waitingReason : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
     const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
     const isLeaderless = this.core.leader === NO_NODE;
-    return problem || (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference;
+    if (problem !== '') return problem;
+    return (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference || this.#lowLevel;
+  }
+
+  /**
+   * Describes a leader that stays below the base level, or is empty. A leader of this version appends the level entry
+   * before any proposal, so a node that has applied its own registration is not merely behind.
+   */
+  get #lowLevel(): string {
+    const { stateMachine, nodeId, incarnation } = this.context;
+    const { leader } = this.core;
+    if (stateMachine.level >= baseLevel() || leader === NO_NODE || leader === nodeId) return '';
+    if (stateMachine.session(nodeId)?.incarnation !== incarnation) return '';
+    return (
+      `node ${nodeId} cannot write below cluster level ${baseLevel()}, and its leader, node ${leader}, keeps the ` +
+      `cluster at level ${stateMachine.level}; to raise the level, run: raftkv upgrade finish`
+    );
   }
 
   /**
@@ -145,6 +162,7 @@ export class HealthReporter extends Component {
     const difference = this.#logDifference;
     if (difference !== '') this.#logOnce('error', { code: 'DIVERGED', remedy: LOG_MISMATCH_REMEDY }, difference);
     this.#logOnce('warn', { remedy: `raftkv member update ${core.id}` }, this.#addressMismatch);
+    this.#logOnce('warn', { remedy: 'raftkv upgrade finish' }, this.#lowLevel);
   }
 
   /**

@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
+import { baseLevel } from '../../base/versions.ts';
 import { createRegistrationBatch, readBatchHeader, setBatchSession } from '../../kv/operations/batch.ts';
 import { withoutAuthors } from '../../kv/operations/command-list.ts';
 import {
@@ -63,6 +64,8 @@ export class Proposer extends Component {
     this.#leader = leader;
     this.#term = term;
     this.#batches.register(nowMs, this.#sendRegistration);
+    // A batch that precedes the level entry in the log could need a higher level, and every node would skip it.
+    if (this.context.stateMachine.level < baseLevel()) return;
     this.#batches.sendUnsentBatches(this.#send, this.context.stateMachine.level);
   }
 

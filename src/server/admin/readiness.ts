@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts';
+import { baseLevel } from '../../base/versions.ts';
 import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import { describeMissingPeers } from '../../transport/connection-problems.ts';
 
@@ -19,6 +20,8 @@ export interface ReadinessWatch {
 
 /** Timeout for confirming readiness with a quorum. Shorter than the typical probe timeout of one second. */
 const QUORUM_CONFIRM_TIMEOUT_MS = 500;
+/** How often a node that has caught up checks whether the cluster has reached the base level. */
+const LEVEL_POLL_MS = 50;
 
 const READY: Readiness = { ready: true, reason: '' };
 /** Reported once a committed membership change removes this node. */
@@ -50,7 +53,7 @@ export function notReadyWhileLeaving(watch: () => ReadinessWatch, isLeaving: () 
 /**
  * Tracks the readiness of a newly started replica. The first successful linearizable read proves that it can serve: the
  * read completes only after a quorum has confirmed a commit index and this node has applied up to that index.
- * `onServing` is called once, at that point.
+ * `onServing` is called once, at that point, or on old data as soon as the cluster has reached the base level.
  *
  * A node that is meant to be a voter is not ready until it can vote. Otherwise a rolling restart would move on to the
  * next node while the cluster cannot tolerate a failure.
@@ -63,6 +66,10 @@ export function watchReadiness(
   let hasServed = false;
   const firstRead: ReadCompletion = {
     onReadReady() {
+      if (isWaitingForBaseLevel(replica.status())) {
+        clock.after(LEVEL_POLL_MS, () => replica.read(firstRead));
+        return;
+      }
       hasServed = true;
       onServing();
     },
@@ -75,7 +82,7 @@ export function watchReadiness(
 
   const current = (): Readiness => {
     const status = replica.status();
-    if (hasServed && status.leader !== 0 && status.catchingUp === '') return READY;
+    if (hasServed && status.leader !== 0 && status.catchingUp === '' && !isWaitingForBaseLevel(status)) return READY;
     return notReady(notReadyReason(status));
   };
   /**
@@ -102,6 +109,11 @@ export function watchReadiness(
       return isConfirmed || !after.ready ? after : notReady(describeCatchUp(replica.status()));
     },
   };
+}
+
+/** With full disks the level cannot rise, but reads are served, and writes are refused at any level. */
+function isWaitingForBaseLevel({ level, refusesWrites }: ReplicaStatus): boolean {
+  return level < baseLevel() && !refusesWrites;
 }
 
 function notReadyReason(status: ReplicaStatus): string {

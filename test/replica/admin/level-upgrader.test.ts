@@ -1,5 +1,7 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { supportedVersions } from '../../../src/base/versions.ts';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
+import { LevelUpgrader } from '../../../src/replica/admin/level-upgrader.ts';
 import { stubSupportedVersions } from '../../support/stub-versions.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
@@ -178,5 +180,44 @@ describe('the cluster level', () => {
     await cluster.run(5 * ELECTION_MS);
     expect(cluster.replica(wiped).status().firstLogIndex).toBeGreaterThan(10);
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
+  });
+});
+
+describe('the base level', () => {
+  /** A stopped cluster whose data is at level 4, and whose nodes now run a release with the base level 6. */
+  async function stoppedOnOldData(): Promise<Cluster> {
+    stubSupportedVersions({ protocolMin: 5, protocolMax: 5, logLevels: [4] });
+    const cluster = await Cluster.start({ limits: { levelDelayMs: DELAY_MS } });
+    for (const id of cluster.ids) await cluster.stop(id);
+    Object.assign(supportedVersions, { protocolMin: 6, protocolMax: 7, logLevels: [4, 6, 7] });
+    return cluster;
+  }
+
+  it('is reached at once with only a majority, while a higher level waits for all members', async () => {
+    const cluster = await stoppedOnOldData();
+    for (const id of [1, 2]) await cluster.restart(id);
+    await cluster.run(3 * ELECTION_MS);
+    expect(levelsOf(cluster)).toEqual([6, 6, 4]);
+    expect(nextOf(cluster)?.obstacle).toBe('node 3 is not connected');
+    expect(cluster.replica(2).status().healthProblem).toBe('');
+  });
+
+  it('holds back the writes of a node whose leader stays below it, and names the remedy', async () => {
+    const cluster = await stoppedOnOldData();
+    // The leader of an earlier release raises the level only after the delay, or on request.
+    const timer = vi.spyOn(LevelUpgrader.prototype, 'onTimer').mockImplementation(() => {});
+    onTestFinished(() => timer.mockRestore());
+    for (const id of cluster.ids) await cluster.restart(id);
+    await cluster.run(3 * ELECTION_MS);
+    const follower = cluster.leader() === 2 ? 3 : 2;
+    cluster.set(follower, 'k', 'v');
+    await cluster.run(ELECTION_MS / 2);
+    expect(cluster.value(follower, 'k')).toBeUndefined();
+    expect(cluster.replica(follower).status().healthProblem).toMatch(/at level 4; .* raftkv upgrade finish$/);
+    const raised = cluster.replica(cluster.leader()).raiseLevel();
+    await cluster.run(ELECTION_MS / 2);
+    await raised;
+    expect(cluster.value(follower, 'k')).toBe('v');
+    expect(cluster.replica(follower).status().healthProblem).toBe('');
   });
 });

@@ -6,7 +6,7 @@ import {
   stampBatchTime,
 } from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
-import { StateMachine } from '../../../src/kv/state-machine.ts';
+import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
@@ -23,6 +23,7 @@ import {
   INCARNATION,
   LIMITS,
   loopOf,
+  machineAtBaseLevel,
   newMetrics,
   Request,
   TIMING,
@@ -57,7 +58,7 @@ describe('the applier', () => {
   function setUp(cacheBytesMax: number): void {
     log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax });
     wal = new FakeWal();
-    stateMachine = new StateMachine();
+    stateMachine = machineAtBaseLevel();
     beginSession(stateMachine, SELF, SESSION);
     beginSession(stateMachine, 9, 1);
     fatal = [];
@@ -327,7 +328,7 @@ describe('the applier', () => {
 
     it('fails the remaining commands as overtaken when a snapshot is installed', () => {
       const done = completed();
-      const other = new StateMachine();
+      const other = machineAtBaseLevel();
       beginSession(other, SELF, SESSION);
       other.apply(batchOf('k', 'v', { proposer: SELF, sessionId: SESSION }), ENTRY_HEADER_BYTES, 1, null);
       other.appliedIndex = 1;

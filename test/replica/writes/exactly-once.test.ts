@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { SnapshotLoader } from '../../../src/kv/snapshot.ts';
-import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
@@ -13,7 +12,7 @@ import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
-import { contextOf, loopOf, Request, sendTo } from '../support.ts';
+import { contextOf, loopOf, machineAtBaseLevel, Request, sendTo } from '../support.ts';
 
 const NODE = 1;
 const LEADER = 9;
@@ -27,7 +26,7 @@ class History {
   commitIndex = 0;
   readonly entries: Buffer[] = [];
   /** The state after the committed entries, and how often each key was written. */
-  readonly state = new StateMachine();
+  readonly state = machineAtBaseLevel();
   readonly writes = new Map<string, number>();
 
   constructor() {
@@ -62,7 +61,7 @@ class Process {
   readonly proposer: Proposer;
   readonly #core: Core = coreOf(NODE);
   #log = logFrom(0);
-  readonly #machine = new StateMachine();
+  readonly #machine = machineAtBaseLevel();
   readonly #applier: Applier;
   readonly #history: History;
   #nowMs = 0;

@@ -29,6 +29,22 @@ describe('readiness', () => {
     expect([reads.length, served]).toEqual([1, 1]);
   });
 
+  it('neither serves nor is ready below the base level, and does both once the level has risen', () => {
+    const readiness = watch({ level: 4, healthProblem: 'run: raftkv upgrade finish' });
+    reads[0]?.onReadReady();
+    expect({ ...readiness.current(), served }).toEqual({ ready: false, reason: status.healthProblem, served: 0 });
+    status = { ...status, level: 10, healthProblem: '' };
+    clock.advance(50);
+    reads[1]?.onReadReady();
+    expect({ ...readiness.current(), served }).toEqual({ ready: true, reason: '', served: 1 });
+  });
+
+  it('serves reads below the base level while the disks are full', () => {
+    const readiness = watch({ level: 4, refusesWrites: true });
+    reads[0]?.onReadReady();
+    expect(readiness.current().ready).toBe(true);
+  });
+
   it('retries a read that timed out', () => {
     const readiness = watch();
     reads[0]?.onReadFailed('timeout');

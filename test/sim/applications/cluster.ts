@@ -1,4 +1,3 @@
-import { PIPELINING_LEVEL } from '../../../src/base/versions.ts';
 import type { Item } from '../../../src/kv/operations/operations.ts';
 import { Random } from '../../support/random.ts';
 import { passwordOf, permissionsOf, type UserTable } from '../../support/users.ts';
@@ -55,17 +54,12 @@ export function clusterPlanOf(seed: number, random: Random): Plan {
     hashInterval: 256,
     faults: [],
     hasLogins: true,
-    authorsFromMs: 0,
     sessionsMax: SESSIONS_MAX,
     levelDelayMs: 100,
     misconfiguration: null,
     sustainedFault: null,
     scenario: null,
   };
-}
-
-function announce(protocolMax: number): void {
-  Object.assign(newer.supportedVersions, { protocolMax });
 }
 
 /** The nodes that the applications use, with the files that an operator edits. */
@@ -78,15 +72,11 @@ export class Cluster {
   readonly grants: Record<string, UserTable[string]> = {};
   readonly passwords: Record<string, string> = {};
   readonly quotas: Record<string, number> = {};
-  /** Unless it is `newest`, the cluster starts just below the last level that the client uses. */
-  readonly version: 'newest' | 'previous' | 'upgraded';
-  readonly #protocolMax = newer.supportedVersions.protocolMax;
 
   constructor(world: World, seed: number, overrides: Partial<Plan> = {}) {
     const random = new Random(seed, 40);
     const plan = { ...clusterPlanOf(seed, random), ...overrides };
     this.roundTripMs = 5 + 4 * (plan.network.delayMs.max + plan.disk.latencyMs.max + plan.sockets.delayMs.max);
-    this.version = random.chance(0.8) ? 'newest' : random.pick(['previous', 'upgraded']);
     this.network = new Network(world, random.fork(1), plan.network);
     this.checks = new ClusterChecks(world, plan, this.network);
     this.nodes = plan.nodeIds.map((id) => new SimNode(id, world, plan, random.fork(id), this.network, this.checks));
@@ -96,19 +86,11 @@ export class Cluster {
   withSettings(run: () => void): void {
     const { sessionsMax } = newer.largeTable;
     newer.largeTable.sessionsMax = SESSIONS_MAX;
-    if (this.version !== 'newest') announce(PIPELINING_LEVEL - 1);
     try {
       run();
     } finally {
       newer.largeTable.sessionsMax = sessionsMax;
-      announce(this.#protocolMax);
     }
-  }
-
-  upgrade(): void {
-    announce(this.#protocolMax);
-    // Nodes learn each other's versions only in the handshake.
-    for (const one of this.nodes) for (const other of this.nodes) this.network.reset('main', one.id, other.id);
   }
 
   /** Opens so many sessions as this user that the cluster evicts the user's older ones. */

@@ -68,12 +68,7 @@ export class Faults {
 
   /** Schedules the faults of the next `durationMs`. Some runs have none, so that every limit on time is checked. */
   schedule(durationMs: number): void {
-    const { random, world, cluster } = this.#stage;
-    if (cluster.version === 'upgraded')
-      world.after(random.between(0, durationMs), () => {
-        this.#disturb('outage', null, RECONNECT_MS);
-        cluster.upgrade();
-      });
+    const { random, world } = this.#stage;
     if (random.chance(0.2)) return;
     // Lost responses get runs of their own, because little else leaves the outcome of an applied write unknown.
     const kinds: readonly FaultKind[] = random.chance(0.15)

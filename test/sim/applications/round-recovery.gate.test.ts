@@ -60,8 +60,6 @@ async function writeDuringCongestion(s: Scene): Promise<void> {
 async function play(script: (s: Scene, store: RaftkvClient) => Promise<void>): Promise<void> {
   let played = 0;
   const connectAndRun = async (s: Scene) => {
-    // The previous cluster level has no pipelines.
-    if (s.stage.cluster.version !== 'newest') return;
     played++;
     const store = await s.warmUp(s.connect({ timeoutMs: TIMEOUT_MS }));
     await s.warmUp(s.other);

@@ -26,9 +26,6 @@ function timeoutSignal(s: Scene, ms: number): AbortSignal {
   return controller.signal;
 }
 
-/** Older nodes share no queue. */
-const keepsOrder = (s: Scene) => s.stage.cluster.version === 'newest';
-
 const lockScripts: Scripts = {
   async 'a free lock costs one round trip each way, and renewals keep its version'(s) {
     const store = await s.warmUp();
@@ -162,7 +159,6 @@ const lockScripts: Scripts = {
   },
 
   async 'waiters are served in order, even a distant one or after one that gave up'(s) {
-    if (!keepsOrder(s)) return;
     const { random } = s;
     const [held] = await Promise.all([random.pick([lock, tryLock])(s.other, 'a', LONG), s.warmUp()]);
     const [order, controller] = [[] as string[], new AbortController()];
@@ -187,7 +183,6 @@ const lockScripts: Scripts = {
   },
 
   async 'a loop of tryLock does not starve a waiter'(s) {
-    if (!keepsOrder(s)) return;
     const [held] = await Promise.all([tryLock(s.other, 'a', LONG), s.warmUp()]);
     s.link.roundTripMs = 20;
     const waiting = lock(s.store, 'a', LONG);
@@ -274,7 +269,6 @@ const lockScripts: Scripts = {
   },
 
   async 'a caller that retries as soon as it has timed out keeps its place'(s) {
-    if (!keepsOrder(s)) return;
     const [held] = await Promise.all([lock(s.other, 'a', LONG), s.warmUp()]);
     const order: string[] = [];
     const use = (signal?: AbortSignal) => lock(s.client, 'a', { ...LONG, signal }, () => order.push('first'));
@@ -294,7 +288,6 @@ const lockScripts: Scripts = {
   },
 
   async 'a loop of lock does not keep overtaking a waiter that finds the lock free'(s) {
-    if (!keepsOrder(s)) return;
     const { store, other } = s;
     let overtakeCount = 0;
     // The rival gets in just before each of the waiter's writes, and is gone before its next read.

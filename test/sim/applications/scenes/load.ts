@@ -91,16 +91,11 @@ function chooseMix(s: Scene, from = KINDS) {
   };
 }
 
-/** At the previous level, mixed updates take a round trip each, and later calls can overtake a new counter's sum. */
-function kindsFor({ stage }: Scene, all: typeof KINDS): typeof KINDS {
-  return all.filter(([name]) => stage.cluster.version === 'newest' || !/update|counter|Sum|Move/.test(name));
-}
-
 async function countBursts(s: Scene): Promise<void> {
   const model: Model = new Map();
   await s.warmUp();
   for (const length of BURST_LENGTHS) {
-    const { description, next, roundTripsMax } = chooseMix(s, kindsFor(s, KINDS));
+    const { description, next, roundTripsMax } = chooseMix(s, KINDS);
     const roundTrips = await s.countRoundTrips(async () => {
       const calls: Promise<unknown>[] = [];
       for (const index of range(length)) {
@@ -120,7 +115,7 @@ async function countBursts(s: Scene): Promise<void> {
 
 /** Calls arrive at a fixed rate, as requests do at a server, so a backlog does not slow them down. */
 async function disturbSteadyArrivals(s: Scene): Promise<void> {
-  const { description, next, roundTripsMax } = chooseMix(s, kindsFor(s, [...KINDS, ['pricedSum', PRICED_SUM]]));
+  const { description, next, roundTripsMax } = chooseMix(s, [...KINDS, ['pricedSum', PRICED_SUM]]);
   const [disturbance, disturb] = s.random.pick(DISTURBANCES);
   await s.warmUp();
   s.link.roundTripMs = STEADY_ROUND_TRIP_MS;
@@ -178,7 +173,6 @@ async function holdDuringBacklog(s: Scene): Promise<void> {
 
 /** Another client writes the key during every second round of updates, so this one never wins twice in a row. */
 async function loseEveryOtherRound(s: Scene): Promise<void> {
-  if (s.stage.cluster.version !== 'newest') return;
   const [store] = await Promise.all([s.warmUp(), s.warmUp(s.other)]);
   let [rounds, lastRunMs] = [0, -Infinity];
   const increment = (text: string | null) => {

@@ -177,8 +177,6 @@ export function callOrder(stage: Stage): Workload {
   const methods = stage.someOf(Object.entries(METHODS), stage.random.pick([0.12, 0.25, 0.6]));
   const hasBusyCounters = stage.random.chance(0.3);
   const abortShare = stage.random.pick([0, 0.3]);
-  // At the previous level, a sum that finds its counter missing runs again.
-  const isNewest = stage.cluster.version === 'newest';
   let keyCount = 0;
 
   /** Returns false if the state of the key is unknown from now on. */
@@ -197,7 +195,7 @@ export function callOrder(stage: Stage): Workload {
       let runCount = 0;
       const work = async (transaction: TransactionContext) => {
         const result = await method.transact?.(transaction, args);
-        if (runCount++ > 0 && BLIND_TRANSACTIONS.includes(name) && isNewest && app.isCalmSince(startMs))
+        if (runCount++ > 0 && BLIND_TRANSACTIONS.includes(name) && app.isCalmSince(startMs))
           app.check('independence', false, () => `${name} ran again without a conflict`);
         step.position = stage.world.nextTimestamp();
         return result;
@@ -218,7 +216,7 @@ export function callOrder(stage: Stage): Workload {
     }
     const issuedMs = app.nowMs;
     await Promise.all(calls);
-    if (isCounter && isNewest && app.isCalmSince(startMs))
+    if (isCounter && app.isCalmSince(startMs))
       app.checkWithin(
         'independence',
         'a burst on a counter',

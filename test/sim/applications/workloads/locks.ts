@@ -214,7 +214,6 @@ class ContendedLock {
   /** "Waiters are served in order: they queue within a client, and clients queue on the leader." */
   #checkWasFair(claim: Claim): void {
     const { app, startMs } = claim;
-    const hasOneQueue = this.#stage.cluster.version === 'newest';
     this.#lastServedStartMs = Math.max(this.#lastServedStartMs, startMs);
     if (!this.#stage.isCalmSince(startMs) || this.#wasRemovedSince(startMs)) return;
     if (this.#stage.isCalmSince(0) && this.#removals.length === 0 && !this.#hasAborts) {
@@ -223,7 +222,7 @@ class ContendedLock {
       // A call that is alone in its client is queued after a few round trips.
       const isAlone = !this.#claims.some((other) => other !== claim && other.app === app && other.endMs >= startMs);
       const laterMs = Math.round(this.#lastServedStartMs - startMs);
-      if (isAlone && hasOneQueue)
+      if (isAlone)
         app.check('no starvation', laterMs <= this.#slackMs, () => `a call ${laterMs} ms later got in first`);
     }
     const rivals = this.#claims.filter((other) => other.startMs <= startMs && other.endMs >= startMs);
@@ -231,8 +230,7 @@ class ContendedLock {
     // Each call of its client waits for one round of the clients, and `tryLock` can get in between any two holders.
     const grantsMax = 2 * (localCount + 1) * this.#stage.applications.length;
     const grants = this.#grantsMs.filter((ms) => ms > startMs).length;
-    if (hasOneQueue)
-      app.check('no starvation', grants <= grantsMax, () => `${grants} others got ${this.key} while it waited`);
+    app.check('no starvation', grants <= grantsMax, () => `${grants} others got ${this.key} while it waited`);
   }
 
   #wasRemovedSince(sinceMs: number): boolean {
