@@ -4,8 +4,7 @@ Copy this file into your project, or port it. docs/guides/other-languages.md exp
 Keys and values are text. A failing node is skipped, also if it rejects the certificate or password. A call fails
 before its timeout only after it has tried every node, and most have rejected it.
 
-Each write has a request ID, so it takes effect only once, however often it is resent. This needs raftkv 1.1.0 and
-`raftkv upgrade finish`. Until then, writes and locks raise a RaftkvError whose `reason` is UPGRADE_NEEDED.
+Each write has a request ID, so it takes effect only once, however often it is resent.
 
 To retry after OUTCOME_UNKNOWN, repeat the call with `request_id=error.request_id`, and finish within ten minutes of
 the first call. You can also pass a random ID of your own from the start. Never use one ID for two writes.
@@ -59,8 +58,6 @@ STREAM_IDLE_SECONDS_MAX = 10
 RETRY_DELAY_SECONDS_MAX = 0.1
 # The cluster recognizes a request ID for ten minutes. The last copy needs some of that time to reach a node.
 RESEND_SECONDS_MAX = 540
-# A new cluster rejects request IDs for a moment after it starts, like one that needs an upgrade.
-UPGRADE_WAIT_SECONDS = 3
 # A holder stops trusting its lock early, because its clock may run slower than the cluster's.
 SAFE_TTL_FRACTION = 0.9
 # Leaves time for one renewal to fail.
@@ -72,12 +69,7 @@ NETWORK_ERRORS = (OSError, http.client.HTTPException)
 TLS_REFUSALS = re.compile('CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|WRONG_VERSION|RECORD_LAYER_FAILURE')
 # These hold for every copy of a request. Any other error describes only one attempt.
 FINAL_ERRORS = (404, 409, 412, 507)
-UNKNOWN_PARAMETER = re.compile('the parameter .?requestId.? is unknown')
-UNKNOWN_CLUSTER_PARAMETER = re.compile('the parameter .?cluster.? is unknown')
-UPGRADE_HINT = 'Writes need request IDs. Upgrade all nodes to raftkv 1.1.0 or later, then run `raftkv upgrade finish`.'
 IDS_FULL_HINT = 'The records of request IDs are full (REQUEST_IDS_FULL). See "Request IDs" in docs/guides/sizing.md.'
-# Nodes before 1.2.0 report an unknown route with this message, and without a reason.
-UNKNOWN_ROUTE_MESSAGE = 'no route matches this path'
 NODES_HINT = "nodes must be a list such as ['10.0.0.1:15211']. A URL must have no path, and a scheme matching `tls`."
 ADDRESS_HINT = "Check that each address has a node's httpPort, and that `tls` matches the cluster's TLS settings."
 
@@ -160,11 +152,11 @@ class RaftkvError(Exception):
 
 
 class Store:
-    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, marker_prefix=None, cluster=None):
+    def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, cluster=None):
         """`nodes` lists each node's 'host:httpPort' or URL, and `tls` is an ssl.SSLContext. `timeout` is in seconds.
 
-        A write that may have been applied is resent for at most nine minutes. `marker_prefix` is ignored.
-        With `cluster`, a name or id, it skips the nodes of other clusters, and those before 1.3.0, which cannot check.
+        A write that may have been applied is resent for at most nine minutes.
+        With `cluster`, a name or id, it skips the nodes of other clusters.
         """
         if cluster == '':
             raise ValueError("cluster must be a cluster's name or id, or None.")
@@ -184,7 +176,7 @@ class Store:
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
 
     def keys(self, prefix=''):
-        """Yields the keys under the prefix, in byte order, a page at a time. Needs raftkv 1.2.0."""
+        """Yields the keys under the prefix, in byte order, a page at a time."""
         path = f'/items?prefix={quote(prefix, safe="")}&values=false'
         while path:
             page = json.loads(_expect(self._send('GET', path), 200).body)
@@ -274,7 +266,7 @@ class Store:
             query = f'ttl={ttl}&waitMs={math.ceil(wait * 1000)}&waitedMs={int((sent_at - started_at) * 1000)}'
             path = _with_request_id(_path(key), str(uuid.uuid4()))
             response = self._send('PUT', f'{path}&{query}', value, {'If-None-Match': '*'}, wait)
-            if response.failure and response.failure.code == 'NOT_DONE' and not _needs_upgrade(response.failure):
+            if response.failure and response.failure.code == 'NOT_DONE':
                 # Unlike another write, this one can safely start over with a new ID, so its outcome does not matter.
                 if time.monotonic() >= responded_at + self._timeout:
                     raise response.failure
@@ -316,7 +308,7 @@ class Store:
                         previous = dict(items)
                         yield dict(items)
             except RaftkvError as error:
-                if error.code != 'NOT_DONE' or error.reason in ('NOT_HTTP', 'UPGRADE_NEEDED'):
+                if error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
                     raise
                 logging.getLogger('raftkv').warning('still trying to follow %r: %s', prefix, error)
 
@@ -348,12 +340,11 @@ class Store:
                 path, wait, started_at = re.sub('waitMs=[0-9]+', 'waitMs=0', path), 0, time.monotonic()
             failures[node] = response.failure
             node = self._fail_over(node)
-            now = time.monotonic()
-            # One node's outdated certificate, password file or version must not fail the call, even if another is down.
-            refusals = [failure for failure in failures.values() if _is_refusal(failure, now - started_at)]
+            # One node's outdated certificate or password file must not fail the call, even if another is down.
+            refusals = [failure for failure in failures.values() if failure.code != 'NOT_DONE']
             if len(failures) == len(self._nodes) and len(refusals) > len(failures) / 2:
                 return Response(failure=refusals[0], is_uncertain=is_uncertain)
-            if now >= min(started_at + self._timeout, uncertain_since + RESEND_SECONDS_MAX):
+            if time.monotonic() >= min(started_at + self._timeout, uncertain_since + RESEND_SECONDS_MAX):
                 return Response(failure=self._outage(failures.values()), is_uncertain=is_uncertain)
 
     def _outage(self, failures):
@@ -402,13 +393,6 @@ class Store:
         is_from_node = _is_from_item_api(method, path, result)
         self._has_reached_node |= is_from_node
         details = _json_object(result.body) if is_from_node and status >= 400 else {}
-        if UNKNOWN_CLUSTER_PARAMETER.match(details.get('error', '')):
-            message = f'{node} cannot check `cluster`. Upgrade it to raftkv 1.3.0 or later, or omit the option.'
-            return Response(failure=RaftkvError('NOT_DONE', message, 'UPGRADE_NEEDED'))
-        is_old_node = UNKNOWN_PARAMETER.match(details.get('error', ''))
-        if is_old_node or details.get('reason') == 'UPGRADE_NEEDED':
-            cause = 'runs an older release' if is_old_node else 'reports that the cluster level is too low'
-            return Response(failure=RaftkvError('NOT_DONE', f'{node} {cause}. {UPGRADE_HINT}', 'UPGRADE_NEEDED'))
         # A proxy may have resent the write, and passes on only the last response. Nodes send neither header.
         is_proxied = not is_from_node or 'Via' in response.headers or 'Server' in response.headers
         if details.get('reason') == 'WRONG_CLUSTER':
@@ -632,14 +616,6 @@ def _expect(response, *statuses):
     return response
 
 
-def _needs_upgrade(failure):
-    return failure.reason == 'UPGRADE_NEEDED'
-
-
-def _is_refusal(failure, seconds_tried):
-    return failure.code != 'NOT_DONE' or (_needs_upgrade(failure) and seconds_tried >= UPGRADE_WAIT_SECONDS)
-
-
 def _json_object(body):
     with suppress(ValueError):
         if isinstance(content := json.loads(body), dict):
@@ -652,7 +628,7 @@ def _is_from_item_api(method, path, response):
     if response.status >= 300:
         details = _json_object(response.body)
         # The admin port's errors have no code. A proxy that rewrites paths gets a node's 404 for an unknown route.
-        is_unknown_route = details.get('reason') == 'UNKNOWN_ROUTE' or details.get('error') == UNKNOWN_ROUTE_MESSAGE
+        is_unknown_route = details.get('reason') == 'UNKNOWN_ROUTE'
         return bool(details.get('code')) and {'error', 'remedy'} <= details.keys() and not is_unknown_route
     if 'values=false' in path:
         return {'items', 'next'} <= _json_object(response.body).keys()

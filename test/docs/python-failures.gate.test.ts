@@ -292,13 +292,6 @@ print(time.monotonic() - started_at >= 3600, max(times[-1] - times[0] for times 
     expect(lines).toEqual([expect.stringMatching(/^NOT_DONE/), 'True True']);
   });
 
-  it('accepts marker_prefix, and writes no marker keys', async () => {
-    const lines = await python(`
-Store([node], timeout=120, marker_prefix='own:').set('own:a', '1')
-print(list(next(store.follow('own:'))), next(store.follow('marker:')))`);
-    expect(lines).toEqual(["['own:a'] {}"]);
-  });
-
   it('commits no operations, only checks, or the operations of a generator', async () => {
     const lines = await python(`
 print(store.commit([]), store.transact([], lambda: []), store.transact(['unset'], lambda _: []))
