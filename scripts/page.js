@@ -106,18 +106,16 @@ const licenseOf = ({ name, folder }) => {
 export function playerOptions() {
   const lessons = JSON.parse(readFileSync(`${SOURCE}/lesson/lessons.json`, 'utf8'));
   const rules = JSON.parse(readFileSync(`${SOURCE}/lesson/rules.json`, 'utf8'));
-  const retired = JSON.parse(readFileSync(`${SOURCE}/lesson/retired.json`, 'utf8'));
-  const lines = [...lessons, ...retired.lines];
   const transcripts = lessons.map(({ transcript }) => {
     const text = readFileSync(`test/raft/transcripts/${transcript}.txt`, 'utf8');
     // Strip the recorded output, because the page runs the commands itself.
     return text.replaceAll(/\n----\n[\s\S]*?(?=\n\n|$)/g, '').replaceAll(/(?<=^#.*)\n#/gm, '');
   });
   return {
-    define: { TRANSCRIPTS: JSON.stringify(transcripts), FUNCTIONS: JSON.stringify(quoteFunctions(lines, rules)) },
+    define: { TRANSCRIPTS: JSON.stringify(transcripts), FUNCTIONS: JSON.stringify(quoteFunctions(lessons, rules)) },
     alias: { 'node:zlib': resolve(`${SOURCE}/polyfills/zlib.ts`) },
     inject: [`${SOURCE}/polyfills/buffer.ts`],
-    plugins: [linesToDelete(lines)],
+    plugins: [linesToDelete(lessons)],
   };
 }
 

@@ -98,7 +98,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('have sufficient contrast in light and dark mode', async () => {
-    await open('#1');
+    await open('#commit-v2');
     for (const address of [
       '#election.4',
       '#commit-v2.4',

@@ -120,14 +120,14 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('do not describe a rejected command as if it had run', async () => {
-    await open('#0');
+    await open('#live;cluster%203');
     await page.getByLabel('Enter a command').fill('crash 7');
     await page.keyboard.press('Enter');
     expect(await page.locator('#output li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
   });
 
   it('report an unknown command in place of the previous output', async () => {
-    await open('#0;state');
+    await open('#live;cluster%203;state');
     const field = page.getByLabel('Enter a command');
     const error = page.getByText('Unknown command: blah.');
     await field.fill('blah');
@@ -148,7 +148,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
-    await open('#0;campaign%201');
+    await open('#live;cluster%203;campaign%201');
     const focused = () => page.evaluate<string>('document.activeElement.textContent');
     await page
       .getByRole('button', { name: '1 ▸ pre-vote request term 1, last 0@0', exact: true })

@@ -1,6 +1,5 @@
 import { type Block, parseBlocks } from '../../scenario/blocks.ts';
 import list from './lessons.json' with { type: 'json' };
-import retired from './retired.json' with { type: 'json' };
 import { type Rule, ruleNamed } from './rules.ts';
 
 /** Builds the lessons by combining their text (lessons.json) with the scenes of the corresponding Raft transcripts. */
@@ -28,10 +27,8 @@ interface Deletion {
 
 /** One lesson. Its text matches docs/internals/raft-lessons.md. */
 export interface Lesson {
-  /** Names the lesson in links, so it changes whenever the cluster of a step does (links.ts). */
+  /** Names the lesson in links, so it changes whenever the cluster of a step does, or a link would replay another run. */
   readonly id: string;
-  /** Where links such as `#3.5` lead (links.ts): the lesson's number in them, and the scene that they count from. */
-  readonly numberedLink?: { readonly lesson: number; readonly firstScene: number } | undefined;
   readonly title: string;
   readonly question: string;
   readonly answer: string;
@@ -73,11 +70,6 @@ export const lessons: readonly Lesson[] = list.map((lesson, i) => {
   ];
   return { ...lesson, setup: setup?.commands ?? [], scenes, range: { start: 0, end: scenes.length } };
 });
-
-export type DeletableLine = Pick<Lesson, 'id' | 'read' | 'delete' | 'does'>;
-
-/** The line of each lesson, followed by those that only released links delete. scripts/page.js has the same order. */
-export const deletableLines: readonly DeletableLine[] = [...lessons, ...retired.lines];
 
 /** Converts transcript blocks to scenes. A block without commands becomes the explanation of the preceding scene. */
 function groupIntoScenes(blocks: readonly Block[], ruleIds: readonly string[]): Scene[] {

@@ -1,4 +1,4 @@
-import { type DeletableLine, deletableLines } from '../lesson/lessons.ts';
+import { type Lesson, lessons } from '../lesson/lessons.ts';
 import type { LessonPosition } from '../lesson/position.ts';
 import { functionNamesIn } from '../lesson/rules.ts';
 import { requireElement, setText } from '../view/elements.ts';
@@ -6,16 +6,14 @@ import { showCode } from './code-view.ts';
 
 /** The panel for deleting or changing a line of the Raft code. */
 
-export function wordingOf(
-  lesson: DeletableLine | undefined,
-): Record<'offer' | 'invitation' | 'action' | 'done', string> {
+export function wordingOf(lesson: Lesson | undefined): Record<'offer' | 'invitation' | 'action' | 'done', string> {
   return lesson?.delete.replacement === undefined
     ? { offer: 'Delete a line', invitation: 'Try deleting a line', action: 'Delete it', done: 'Deleted line' }
     : { offer: 'Change a line', invitation: 'Try changing a line', action: 'Change it', done: 'Changed line' };
 }
 
-const lessonOfLine = (position: LessonPosition): DeletableLine | undefined =>
-  deletableLines[(position.deletedLesson || position.lesson) - 1];
+const lessonOfLine = (position: LessonPosition): Lesson | undefined =>
+  lessons[(position.deletedLesson || position.lesson) - 1];
 
 /** The panel is visible at the end of a lesson, in free play, and while a line is deleted. */
 export function renderDeletion(position: LessonPosition, isLessonEnd: boolean): void {

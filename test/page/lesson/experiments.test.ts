@@ -34,7 +34,7 @@ describe("the lessons' experiments", () => {
   it.each(lessons)('keep the cluster of every link, but no caption of the unmodified run: $id', ({ id, number }) => {
     const scenes = player.lessons[number - 1]?.scenes ?? [];
     const captions = scenes.flatMap(({ before, after }) => [before, after]);
-    for (const deleted of [id, id === 'reads' ? 'commit' : 'reads']) {
+    for (const deleted of [id, id === 'reads' ? 'commit-v2' : 'reads']) {
       for (let scene = 0; scene <= scenes.length; scene++) {
         const position = at(`#${id}.${scene}.${deleted}`);
         expect(player.commandsOf(position)).toEqual(player.commandsOf(at(`#${id}.${scene}`)));

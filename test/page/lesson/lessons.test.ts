@@ -8,21 +8,11 @@ import { quoteFunctions } from '../../../scripts/quoted-source.js';
 import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
 import type { LessonPosition } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
-import numberedLinks from './numbered-links.json' with { type: 'json' };
 import { experimentOf, loadPlayer, type Player, transcriptText } from './player.ts';
 
 /** The page holds the Raft core twice: minified to run, and as commented source to read. */
 const PAGE_BYTES_MAX = 320_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
-/** Released links to steps whose cluster has been revised, with the links that they now stand for. */
-const REVISED_STEPS = {
-  '#1': '#commit-v2',
-  '#4': '#no-op-v2',
-  '#5.6.5': '#stalled-disk-v2.6.stalled-disk-v2',
-  '#9': '#snapshots-v2',
-  '#figure-8.5': '#figure-8-v2.5',
-  '#snapshots': '#snapshots-v2',
-};
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'raftkv-lessons-'));
@@ -60,7 +50,7 @@ describe('the lessons', () => {
       if (position.isAtQuestion) expect(at(player.toUrlHash(position))).toEqual(position);
     }
     expect(trail.length).toBeGreaterThan(4);
-    const last = trail.at(-1) ?? at('#0');
+    const last = trail.at(-1) ?? at('#live');
     const [first] = trail;
     const back = trail
       .slice(1)
@@ -75,28 +65,14 @@ describe('the lessons', () => {
 
   it.each([
     ['#x', '#live', 'There is no lesson "x", so this is the live cluster.'],
-    ['#11', '#live', 'There is no lesson "11", so this is the live cluster.'],
+    ['#3.5', '#live', 'There is no lesson "3", so this is the live cluster.'],
+    ['#commit.2;state', '#live', 'There is no lesson "commit", so this is the live cluster.'],
     ['#reads.99;crash%201', '#reads', 'There is no step "99" here, so this is the start.'],
     ['#reads.-1', '#reads', 'There is no step "-1" here, so this is the start.'],
     ['#live.x', '#live', 'There is no step "x" here, so this is the start.'],
     ['#reads.2.raeds', '#reads.2', 'There is no lesson "raeds", so no line is deleted.'],
   ])('explain what is wrong with the link %s', (hash, fallback, problem) => {
     expect(player.parseUrlHash(hash)).toEqual({ position: at(fallback), problem });
-  });
-
-  // The file was recorded with 1.0.0-rc.2's lessons, and must not be regenerated.
-  it.each(Object.entries(numberedLinks))('show the same cluster as ever for the numbered link %s', (hash, expected) => {
-    const savedRun = `${hash};state`;
-    for (const link of Object.hasOwn(REVISED_STEPS, hash) ? [savedRun] : [hash, savedRun]) {
-      const { position, problem } = player.parseUrlHash(link);
-      for (const { transcript } of [position, at(player.toUrlHash(position))].map(simulate))
-        expect([...transcript.run('state'), `${transcript.cluster.wire.length} in flight`]).toEqual(expected);
-      expect(problem ?? '').toMatch(/^$|^This link replays an earlier version/);
-    }
-  });
-
-  it.each(Object.entries(REVISED_STEPS))('open the revised step for the released link %s', (hash, current) => {
-    expect(player.parseUrlHash(hash)).toEqual({ position: at(current), problem: null });
   });
 
   it.each(lessons)('name one rule for each scene of lesson $number', ({ number, rules }) => {
@@ -140,16 +116,16 @@ describe('the lessons', () => {
 
   it.each([
     ['election', []],
-    ['commit', ['safety']],
-    ['log-repair', ['safety']],
-    ['figure-8', ['safety']],
-    ['no-op', ['progress']],
-    ['stalled-disk', ['safety']],
-    ['prevote', []],
+    ['commit-v2', ['safety']],
+    ['log-repair-v2', ['safety']],
+    ['figure-8-v2', ['safety']],
+    ['no-op-v2', ['progress']],
+    ['stalled-disk-v2', ['safety']],
+    ['prevote-v2', []],
     ['reads', ['linearizability']],
     ['retries', ['linearizability']],
     ['membership', ['safety']],
-    ['snapshots', ['safety']],
+    ['snapshots-v2', ['safety']],
     ['wiped-disk', ['safety']],
   ])('end at the consequence of deleting the line of %s, which violates %j', (id, kinds) => {
     const kindsAt = (position: LessonPosition) => [
@@ -268,7 +244,7 @@ describe('the lessons', () => {
   });
 
   it('show two leaders in one term when the line of lesson 2 is deleted', () => {
-    const position = experimentOf(player, 'commit').result;
+    const position = experimentOf(player, 'commit-v2').result;
     const leadersAt = (where: LessonPosition) =>
       nodesAt(where).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
     expect(leadersAt(position)).toEqual(['1 leader of term 2', '3 leader of term 2']);
@@ -289,8 +265,8 @@ describe('the lessons', () => {
   });
 
   it.each([
-    ['log-repair', 'y'],
-    ['snapshots', 'e'],
+    ['log-repair-v2', 'y'],
+    ['snapshots-v2', 'e'],
     ['wiped-disk', 'x'],
   ])('show a leader without a committed write when the line of %s is deleted', (id, write) => {
     const position = experimentOf(player, id).result;
@@ -303,7 +279,7 @@ describe('the lessons', () => {
   });
 
   it('show a leader without a write that another node has committed when the line of lesson 6 is changed', () => {
-    const position = experimentOf(player, 'stalled-disk').result;
+    const position = experimentOf(player, 'stalled-disk-v2').result;
     const isCommittedByNode = (where: LessonPosition) =>
       nodesAt(where).map(({ entryBoxes }) => entryBoxes.find(({ payload }) => payload === 'z')?.isCommitted);
     expect(nodesAt(position)[2]?.role).toBe('leader');
@@ -322,11 +298,6 @@ describe('the lessons', () => {
     expect(payloadsAt('#snapshots-v2.3', 3)).toEqual(['', '', '', '']);
     expect(nodesAt(at('#snapshots-v2.7'))[1]?.snapshots).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
     expect(payloadsAt('#snapshots-v2.7', 2)).toContain('e');
-  });
-
-  it('delete the line that a released link names, although its lesson now changes another', () => {
-    expect(nodesAt(at('#snapshots.9'))[2]?.snapshots).toEqual(['snapshot to 4@1: value c, voters 1 2 3']);
-    expect(nodesAt(at('#snapshots.9.snapshots'))[2]?.snapshots).toEqual(['snapshot to 5@1: value d, voters 1 2 3']);
   });
 
   it('hold no pre-vote before the lesson on PreVote', () => {

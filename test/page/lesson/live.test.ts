@@ -60,7 +60,7 @@ describe('the live cluster', () => {
   });
 
   it("elects a new leader in a lesson's cluster too, once time runs", () => {
-    const { position } = player.parseUrlHash('#0;elect%201;stabilize;crash%201;run%20600');
+    const { position } = player.parseUrlHash('#live;cluster%203;elect%201;stabilize;crash%201;run%20600');
     const { transcript } = new player.Simulation(player.commandsOf(position), 0);
     expect(player.describeLeadership(transcript.cluster)).toMatch(/^Node [23] leads/);
   });
