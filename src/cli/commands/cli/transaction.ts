@@ -63,10 +63,15 @@ export class ShellTransaction {
       if (END_WORDS.includes(firstWordOf(line))) this.#state = 'none';
       return false;
     }
-    if (this.items !== null) await this.abort();
-    else if (!looksLikeStart(line)) return false;
-    this.#state = 'failed';
+    if (this.items === null && !looksLikeStart(line)) return false;
+    await this.#fail();
     return true;
+  }
+
+  /** Aborts the transaction if it is open, so that its remaining lines are skipped. */
+  async #fail(): Promise<void> {
+    if (this.items !== null) await this.abort();
+    this.#state = 'failed';
   }
 
   /**
@@ -75,7 +80,7 @@ export class ShellTransaction {
    */
   async handleDiscardedLines(lines: readonly string[]): Promise<boolean> {
     const wasOpen = this.items !== null;
-    if (wasOpen) await this.handleFailedLine('');
+    if (wasOpen) await this.#fail();
     for (const line of lines) await this.handleFailedLine(line);
     return wasOpen || this.hasFailed;
   }
