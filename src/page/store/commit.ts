@@ -28,19 +28,13 @@ export async function commit(
       const { cas } = await requestJson<{ cas: string }>(send, path, signal, body);
       return { kind: 'applied', cas };
     } catch (error) {
-      const outcome =
-        error instanceof HttpError && !(await isFromOlderNode(error, send, signal)) ? outcomeOf(error, copy) : null;
+      const outcome = error instanceof HttpError ? outcomeOf(error, copy) : null;
       if (outcome !== null) return outcome;
       onRetry(describeFailure(error));
     }
     await sleep(RESEND_DELAY_MS, signal);
   }
   return { kind: 'unknown', why: '' };
-}
-
-/** Such a refusal settles nothing: a load balancer may have tried a newer node first, which failed after committing. */
-async function isFromOlderNode({ status }: HttpError, send: Send, signal: AbortSignal): Promise<boolean> {
-  return status === 400 && (await requestJson(send, '/whoami', signal).catch(() => null)) === null;
 }
 
 /** Returns null if the request should be resent. */

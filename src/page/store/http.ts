@@ -20,17 +20,10 @@ export class HttpError extends Error {
   }
 }
 
-/** How a node of 1.2.0 responds to `cluster=` and `/whoami`. */
-const mayBeFromOlderNode = (status: number) => status === 400 || status === 404;
-/** Enough for a load balancer to go around a cluster of seven, in which only one node has been upgraded. */
-const NODES_TRIED_MAX = 7;
-
 /** Replaces errors that describe a single attempt, which the user would mistake for the outcome of the whole save. */
 function explain(status: number, { error = `the response has the status ${status}`, remedy = '', reason }: ErrorBody) {
   if (reason === 'WRONG_CLUSTER')
     return 'This address now leads to another cluster, which the page leaves alone. Restore the connection, or reload the page to switch.';
-  if (mayBeFromOlderNode(status))
-    return `${toSentence(error)} If the cluster is being upgraded, open this page on a node that has the new version.`;
   if ((status !== 503 && status !== 504) || reason === 'UPGRADE_NEEDED') return `${toSentence(error)} ${remedy}`.trim();
   return reason
     ? `The node is overloaded (${reason}).`
@@ -48,13 +41,10 @@ export async function requestJson<T>(send: Send, path: string, signal: AbortSign
   const timer = setTimeout(abort, RESPONSE_MS_MAX);
   signal.addEventListener('abort', abort);
   try {
-    for (let tried = 1; ; tried++) {
-      const response = await send(path, { signal: request.signal, ...(body && { method: 'POST', body }) });
-      if (response.ok) return (await response.json()) as T;
-      // A proxy's error may not be JSON.
-      const error = new HttpError(response.status, Object(await response.json().catch(() => null)));
-      if (!mayBeFromOlderNode(error.status) || tried === NODES_TRIED_MAX) throw error;
-    }
+    const response = await send(path, { signal: request.signal, ...(body && { method: 'POST', body }) });
+    if (response.ok) return (await response.json()) as T;
+    // A proxy's error may not be JSON.
+    throw new HttpError(response.status, Object(await response.json().catch(() => null)));
   } finally {
     clearTimeout(timer);
     signal.removeEventListener('abort', abort);

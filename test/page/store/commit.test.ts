@@ -25,20 +25,14 @@ it.each([
   [[504, 507], 'refused'],
   [[421], 'refused'],
   [[0, 421], 'unknown'],
-  // Behind a load balancer, older nodes reject `cluster=`.
-  [[400, 0, 400, 400, 200], 'applied'],
+  [[400], 'refused'],
+  [[504, 400], 'unknown'],
   [[403], 'refused'],
   [[0, 403], 'unknown'],
 ])('sends identical copies, and reports %j as %s', async (statuses, expected) => {
   const { kind, requests } = await commitWith(statuses);
   expect(kind).toBe(expected);
   expect(requests).toEqual(statuses.map(() => requests[0]));
-});
-
-it('takes a 400 for a refusal only if the node is new enough to know the request', async () => {
-  const everyNode = (status: number) => Array(7).fill(status);
-  expect((await commitWith([...everyNode(400), 200])).kind).toBe('refused');
-  expect((await commitWith([...everyNode(400), ...everyNode(404), 200])).kind).toBe('applied');
 });
 
 it('closes its last copy within ten minutes', async () => {
