@@ -33,8 +33,7 @@ export async function copyLog(options: CopierOptions): Promise<void> {
   while (!signal.aborted) {
     const survey = await source.survey();
     if (isOtherCluster(survey, writer)) return;
-    const supported = survey.nodes.filter(({ id }) => failures.get(id)?.isUnsupported !== true);
-    const { nodes, needsBase } = chooseNodes(supported, writer.position?.index ?? null);
+    const { nodes, needsBase } = chooseNodes(survey.nodes, writer.position?.index ?? null);
     const node = nodes.find(({ id }) => !failures.has(id));
     if (node === undefined) throw await noSourceError(survey, failures, writer);
     const before = writer.position;

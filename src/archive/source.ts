@@ -33,15 +33,7 @@ export interface SourceNode
   downloadSnapshot(which: 'stored' | 'new', signal: AbortSignal): AsyncIterable<Buffer>;
 }
 
-export class SourceError extends Error {
-  /** Whether retrying is pointless until the node is upgraded, because its version lacks the route. */
-  readonly isUnsupported: boolean;
-
-  constructor(message: string, isUnsupported = false) {
-    super(message);
-    this.isUnsupported = isUnsupported;
-  }
-}
+export class SourceError extends Error {}
 
 /** The highest index that any surveyed node knows to be committed. */
 export function commitIndexOf({ nodes }: Pick<Survey, 'nodes'>): number {

@@ -61,7 +61,6 @@ interface FakeNode {
   lastIndex: number;
   snapshotIndex?: number;
   isLeader?: boolean;
-  isOld?: boolean;
   from?: Recording;
   /** The index of the snapshot that it takes on request. Without it, such requests fail. */
   newIndex?: number;
@@ -73,7 +72,6 @@ function sourceNode(node: FakeNode, id: number, time = createTime()): SourceNode
     ...{ id, isLeader, snapshotIndex, firstLogIndex: snapshotIndex + 1 },
     ...{ commitIndex: lastIndex, appliedIndex: lastIndex, lastLogIndex: lastIndex },
     async *streamLog(fromIndex, signal) {
-      if (node.isOld) throw new SourceError('too old', true);
       for (let next = fromIndex; !signal.aborted; await pause(FRAME_INTERVAL_MS, signal, time.clock)) {
         const frame = frameOf(from, next, node.lastIndex);
         next = Math.max(next, node.lastIndex + 1);
@@ -82,7 +80,7 @@ function sourceNode(node: FakeNode, id: number, time = createTime()): SourceNode
     },
     async *downloadSnapshot(which) {
       const index = which === 'new' ? node.newIndex : snapshotIndex;
-      if (node.isOld || index === undefined) throw new SourceError('unavailable', node.isOld);
+      if (index === undefined) throw new SourceError('unavailable');
       yield* snapshotOf(from, index);
     },
   };
@@ -121,11 +119,11 @@ function start(nodes: FakeNode[], disk = new MemoryDisk()) {
 }
 
 describe('the archiver', () => {
-  it('starts from the node that reaches back furthest, and skips nodes without the routes', async () => {
-    const nodes = [26, 8, 16].map((snapshotIndex) => ({ lastIndex: 30, snapshotIndex, isOld: snapshotIndex === 8 }));
+  it('starts from the node that reaches back furthest', async () => {
+    const nodes = [26, 8, 16].map((snapshotIndex) => ({ lastIndex: 30, snapshotIndex }));
     const { reach, bounds } = start(nodes);
     await reach(30);
-    expect(await bounds()).toEqual([[16, 30]]);
+    expect(await bounds()).toEqual([[8, 30]]);
   });
 
   it('leaves a partitioned follower that still sends heartbeats', async () => {

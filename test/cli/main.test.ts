@@ -6,11 +6,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { serveStore } from '../support/client-port.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { platformHas } from '../support/platform.ts';
-import { createFakeAdmin } from './commands/fake-admin.ts';
 
 /**
  * Tests the built CLI as users run it; `npm test` builds it first. Behavior shared by many commands is tested in
@@ -130,10 +129,8 @@ describe('a command whose output pipe is closed early', () => {
     ['exits without an error once its work is done', 1, [0, '']],
     ['fails if commands of its script were not run', 5, [76, expect.stringContaining('OUTPUT_CLOSED')]],
   ])('%s', async (_name, commands, expected) => {
-    const { port: clientPort } = await serveStore();
-    const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1 } }));
-    onTestFinished(admin.close);
-    const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: 1, adminPort: admin.port };
+    const { port: clientPort } = await serveStore({}, undefined, { cluster: 'demo' });
+    const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: 1, adminPort: 2 };
     const file = join(folder, 'unread.json');
     writeFileSync(file, JSON.stringify({ cluster: 'demo', nodes: [node] }));
     const child = spawn(process.execPath, [BIN, 'cli', '--config', file]);

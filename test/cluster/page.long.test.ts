@@ -25,7 +25,6 @@ const SCREENSHOTS = {
   'split-vote': { ...FOR_REVIEW, isSplit: true },
   healing: { ...FOR_REVIEW, isWiped: true },
   'opened-later': { ...FOR_REVIEW, minutes: 0 },
-  'old-version': { ...FOR_REVIEW, minutes: 0, isOldVersion: true },
   large: { ...FOR_REVIEW, widths: [2560, 800], height: 2000 },
 };
 const MINUTE_MS = 60_000;
@@ -264,18 +263,6 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     await tab.open((await openFakePort(0, null, { incidents: { 2: stalls } })).url);
     await page.getByText('Scroll to see all 12').waitFor();
     expect(await page.locator('.markers span').allTextContents()).toEqual(['Stall ×10', 'Election', 'Flush']);
-  });
-
-  it('shows elections and the current store size for nodes that run version 0.2.0', async () => {
-    await tab.open((await openFakePort(0, null, { isOldVersion: true })).url);
-    await page.locator('.strip', { hasText: 'Store size' }).getByText('MiB').waitFor();
-    expect(await page.locator('.incidents span').allTextContents()).toEqual([
-      'Node 2 was elected leader for term 15, because the connection to node 1 was lost.',
-    ]);
-    const slider = page.getByRole('slider');
-    await slider.fill('-480');
-    expect(await slider.getAttribute('aria-valuetext')).toContain(', items –, used –,');
-    expect(tab.faults).toEqual([]);
   });
 
   describe.runIf(wantsScreenshots)('screenshots', () => {

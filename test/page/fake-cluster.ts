@@ -32,8 +32,6 @@ export interface FakeClusterOptions {
   readonly flushMs?: number;
   /** Other incidents, by the id of the node that reports them. */
   readonly incidents?: Readonly<Record<number, readonly Omit<Incident, 'ageMs'>[]>>;
-  /** Whether the nodes run version 0.2.0, which reports neither incidents nor its past store size. */
-  readonly isOldVersion?: boolean;
   /** Fields to replace in the samples, by node id. Read for each view, so a test can change them. */
   readonly overrides?: Record<number, Partial<NodeSample>>;
 }
@@ -52,8 +50,8 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
   const isHealing = (id: number, atMs: number) => isWiped && id === 1 && atMs >= returnMs;
   const isUp = (id: number, atMs: number) => id !== 1 || atMs < failureMs || atMs >= returnMs;
 
-  const { flushMs = Number.POSITIVE_INFINITY, isOldVersion = false } = options;
-  const version = isOldVersion ? '0.2.0' : '1.0.0';
+  const { flushMs = Number.POSITIVE_INFINITY } = options;
+  const version = '1.0.0';
   const storeAt = (atMs: number) => {
     const refilled = atMs < flushMs ? 1 : 1 - Math.exp((flushMs - atMs) / 150_000);
     const items = Math.round((150_000 + (atMs - startMs) / 200) * refilled);
@@ -77,7 +75,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
     ];
     return {
       ...sampleWith({ version, build: `${version} (5f0c3e1a9b27)` }),
-      ...(isOldVersion ? {} : { incidents: incidentsAt(id, atMs) }),
+      incidents: incidentsAt(id, atMs),
       uptimeSeconds: id === 1 && atMs >= returnMs ? (atMs - returnMs) / 1000 : seconds,
       ...{ role: id === leader ? 'leader' : 'follower', term, leader },
       ...{ firstLogIndex: Math.max(1, index - 81_204), lastLogIndex: index, commitIndex: index, appliedIndex: index },
@@ -125,7 +123,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
         writeDurations: WRITES.map((share) => Math.round(share * writes)),
         lagEntries: id === leaderAt(endMs) ? Math.max(0, Math.round(9 * Math.sin(endMs / 11_000))) : null,
         away: isWithoutNode1 ? [1] : [],
-        ...(isOldVersion ? {} : storeAt(endMs)),
+        ...storeAt(endMs),
       };
     });
     return { stepMs: 10_000, newestMs: 10_000, points };
@@ -202,6 +200,7 @@ function writeOf(leader: number, index: number, atMs: number): NodeSample['lastW
     atMs,
     proposer: 3,
     writes: 1,
+    sentTo: [first, second],
     steps: [
       { what: 'appended', node: leader, afterMs: 0 },
       { what: 'persisted', node: leader, afterMs: 0.84 },

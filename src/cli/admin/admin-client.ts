@@ -20,7 +20,7 @@ import {
   switchLogin,
 } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
-import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure } from './node-failure.ts';
+import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure, TOO_OLD, UPGRADE_REMEDY } from './node-failure.ts';
 
 /**
  * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
@@ -148,6 +148,11 @@ async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
   const status = response.statusCode;
   const body = await readBody<FailureBody>(response, 'error').catch(() => null);
   if (body === null) return new NodeFailure('silent', `unexpected HTTP status ${status}: ${NOT_A_NODE}`, status);
+  // Only an admin port lists its paths.
+  if (status === 404 && 'paths' in body) {
+    const error = `${TOO_OLD}: ${body.error}`;
+    return new NodeFailure('rejected', error, status, { ...body, error, remedy: UPGRADE_REMEDY });
+  }
   return new NodeFailure(status === 401 || status === 403 ? 'ACCESS_REFUSED' : 'rejected', body.error, status, body);
 }
 

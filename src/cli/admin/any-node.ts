@@ -2,12 +2,13 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { failureError, isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
 import { keyText } from '../terminal/output.ts';
-import { type Mistake, mistakeOf, unreachableError } from './node-failure.ts';
+import { isUnsupported } from './listing.ts';
+import { type Mistake, mistakeOf, TOO_OLD, UPGRADE_REMEDY, unreachableError } from './node-failure.ts';
 import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */
 
-/** How long a frozen node may delay a command. Long enough to verify the cluster of an older node. */
+/** How long a frozen node may delay a command. */
 const CONNECT_TIMEOUT_MS = 5_000;
 
 /**
@@ -65,6 +66,7 @@ export async function connectNode(node: ServerAccess): Promise<TextConnection> {
 export function replyError(line: string, deniedRemedy: string): RaftkvError {
   const text = keyText(line);
   if (isDenial(line)) return new RaftkvError('ACCESS_REFUSED', text.slice(text.indexOf('permission')), deniedRemedy);
-  if (line === 'ERROR') return new RaftkvError('PEER_UNREACHABLE', 'this command needs raftkv 0.2.0 or later');
+  if (isUnsupported(line))
+    return new RaftkvError('REQUEST_REFUSED', `${TOO_OLD}: it replied "${text}"`, UPGRADE_REMEDY);
   return new RaftkvError(isNodeFailure(line) ? 'PEER_UNREACHABLE' : 'REQUEST_REFUSED', `the node replied "${text}"`);
 }

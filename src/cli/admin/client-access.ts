@@ -2,7 +2,7 @@ import type { ConnectionOptions } from 'node:tls';
 import type { ClientSettings } from '../../client/nodes/connection.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, loadOperatorLogin } from './admin-client.ts';
-import { createVerifiers } from './cluster-check.ts';
+import { verifyNode } from './cluster-check.ts';
 import { currentLogin, rereading, switchLogin } from './credentials.ts';
 import type { StatusTarget } from './node-status.ts';
 import type { ServerAccess } from './text-connection.ts';
@@ -16,12 +16,11 @@ export async function loadNodeAccess(
 ): Promise<ServerAccess[]> {
   const login = config.authFile === undefined ? null : await loadOperatorLogin(config.authFile, { keepsUser: true });
   const tls = await loadClientTls(config, nodes);
-  const verifierOf = createVerifiers(config);
   return nodes.map((node) => ({
     address: { host: node.host, port: node.clientPort },
     tls,
     login,
-    verify: verifierOf(node),
+    verify: (server) => verifyNode(config, node, server),
   }));
 }
 

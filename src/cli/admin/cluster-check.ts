@@ -3,53 +3,42 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { openSocket } from '../../client/nodes/socket.ts';
 import type { Config } from '../../config/schema.ts';
-import type { StatusBody } from '../../server/admin/admin-port.ts';
-import { describeServer, loadOperatorAccess, readCheckedStatus, requestAdmin } from './admin-client.ts';
+import { describeServer } from './admin-client.ts';
 import { currentOf } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
-import { failureOf, NOT_A_NODE, NodeFailure, WRONG_CLUSTER_REMEDY } from './node-failure.ts';
+import { NOT_A_NODE, TOO_OLD, UPGRADE_REMEDY, WRONG_CLUSTER_REMEDY } from './node-failure.ts';
 import type { StatusTarget } from './node-status.ts';
 import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
 
-/**
- * Verifies that a client port belongs to the configured cluster, by its name and by `local-cluster.ts`.
- *
- * A node reports the name in `stats raftkv`. Versions 0.1.0 and 0.2.0 report it only on the admin port, which users of
- * the client port may be unable to reach. In that case the command fails.
- */
+/** Verifies that a client port belongs to the configured cluster, by its name and by `local-cluster.ts`. */
 
-/** Admin request timeout. New client library connections wait for this check and time out after 3 s, so stay below. */
-const ADMIN_REQUEST_TIMEOUT_MS = 2_000;
 /** How long an unresponsive node may delay the start of a command. */
 const START_MS_MAX = 3_000;
 /** How long an unresponsive node may delay the start of a command once another node has been verified. */
 const STRAGGLER_WAIT_MS_MAX = 250;
 
-/** Returns a factory for per-node cluster checks. */
-export function createVerifiers(config: Config): (node: StatusTarget) => (server: TextConnection) => Promise<void> {
-  return (node) => {
-    /** Caches the admin port's result per server process, because each request may have to run into its timeout. */
-    let last = { process: '', verdict: Promise.resolve() };
-    return async (server) => {
-      const stats = await readStats(server, 'stats raftkv');
-      if (!stats.has('node_id')) throw wrongClusterError(config, node, NOT_A_NODE);
-      const cluster = stats.get('cluster');
-      if (cluster !== undefined) {
-        const reached = describeNode(server, stats);
-        const mismatch =
-          cluster === config.cluster
-            ? await findProjectMismatch(config, reached)
-            : describeServer({ nodeId: reached.nodeId, cluster });
-        if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
-        return;
-      }
-      const general = await readStats(server, 'stats');
-      const clusterId = await readClusterId(server);
-      const process = `${general.get('pid')} ${Number(general.get('time')) - Number(general.get('uptime'))} ${clusterId}`;
-      if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId) };
-      await last.verdict;
-    };
-  };
+/** @throws RaftkvError WRONG_CLUSTER */
+export async function verifyNode(config: Config, node: StatusTarget, server: TextConnection): Promise<void> {
+  const stats = await readStats(server, 'stats raftkv');
+  if (!stats.has('node_id')) throw wrongClusterError(config, node, NOT_A_NODE);
+  const cluster = clusterNameIn(stats, hostAndPort(node.host, node.clientPort));
+  const reached = describeNode(server, stats);
+  const mismatch =
+    cluster === config.cluster
+      ? await findProjectMismatch(config, reached)
+      : describeServer({ nodeId: reached.nodeId, cluster });
+  if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
+}
+
+/** A node that reports no name could belong to any cluster. */
+function clusterNameIn(stats: ReadonlyMap<string, string>, endpoint: string): string {
+  const cluster = stats.get('cluster');
+  if (cluster !== undefined) return cluster;
+  throw new RaftkvError(
+    'WRONG_CLUSTER',
+    `${endpoint}: ${TOO_OLD}: it does not report the name of its cluster`,
+    UPGRADE_REMEDY,
+  );
 }
 
 interface NameVerifier {
@@ -66,10 +55,11 @@ export function createNameVerifier(): NameVerifier {
     name: () => name,
     async verify(server, endpoint) {
       const stats = await readStats(server, 'stats raftkv');
-      const cluster = stats.get('cluster') ?? name;
+      const cluster = stats.has('node_id') ? clusterNameIn(stats, endpoint) : undefined;
       name ??= cluster;
-      if (stats.has('node_id') && cluster === name) return;
-      const problem = cluster === name ? NOT_A_NODE : `the server is in cluster ${cluster}, but another is in ${name}`;
+      if (cluster !== undefined && cluster === name) return;
+      const problem =
+        cluster === undefined ? NOT_A_NODE : `the server is in cluster ${cluster}, but another is in ${name}`;
       throw new RaftkvError('WRONG_CLUSTER', `${endpoint}: ${problem}`, 'List only the client ports of one cluster.');
     },
   };
@@ -84,41 +74,6 @@ function describeNode(server: TextConnection, stats: ReadonlyMap<string, string>
 /** Returns a prefix of the cluster id; empty if the node has none yet. */
 export async function readClusterId(server: TextConnection): Promise<string> {
   return /^MN (\S+)$/.exec(await requestLine(server, 'mn notice'))?.[1] ?? '';
-}
-
-/**
- * Checks an older node's cluster name through its admin port.
- * @param clusterId the id prefix reported on the client port; empty for version 0.1.0
- */
-async function verifyAtAdminPort(config: Config, node: StatusTarget, clusterId: string) {
-  const status = await readStatus(config, node).catch((error) => failureOf(error, ADMIN_REQUEST_TIMEOUT_MS));
-  if (status instanceof NodeFailure) {
-    if (status.kind === 'WRONG_CLUSTER') throw wrongClusterError(config, node, status.message);
-    const endpoint = hostAndPort(node.host, node.adminPort);
-    throw new RaftkvError(
-      'WRONG_CLUSTER',
-      `cannot verify that this is cluster ${config.cluster}: node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status.message})`,
-      'Upgrade the node, make its admin port reachable, or name the cluster with --url.',
-    );
-  }
-  const expected = status.replica?.clusterId ?? '';
-  if (expected !== '' && !expected.startsWith(clusterId))
-    throw wrongClusterError(
-      config,
-      node,
-      `the server has cluster id ${clusterId}, but the admin port reports ${expected}`,
-    );
-}
-
-/** Fetches `/status`, sending the password only if the admin port requires one. */
-async function readStatus(config: Config, node: StatusTarget): Promise<StatusBody> {
-  const access = await loadOperatorAccess(config);
-  const request = { path: '/status', msMax: ADMIN_REQUEST_TIMEOUT_MS };
-  const response = await requestAdmin({ ...access, login: null }, node, request).catch((failure: NodeFailure) => {
-    if (failure.status !== 401) throw failure;
-    return requestAdmin(access, node, request);
-  });
-  return readCheckedStatus(response, access);
 }
 
 function wrongClusterError({ cluster }: Config, { host, clientPort }: StatusTarget, reason: string): RaftkvError {

@@ -75,8 +75,5 @@ function findNodeObstacle(response: NonNullable<NodeReport['response']>, state: 
   // Its connections still work, but a restarted node could not open new ones.
   if (certificateExpiryMs !== null && certificateExpiryMs <= Date.now())
     return `the certificate of node ${id} has expired, or its CA has`;
-  if (replica.replicaProblem !== undefined) return replica.replicaProblem;
-  // Version 0.4.0 only appends one problem for each entry of `full`.
-  const problems = replica.healthProblem.split('; ');
-  return problems.slice(0, problems.length - (replica.full?.length ?? 0)).join('; ');
+  return replica.replicaProblem;
 }

@@ -82,8 +82,7 @@ async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView
       if (data === undefined) continue;
       const view: unknown = JSON.parse(data);
       if (!isBody<ClusterView>(view, 'seenBy', 'nodes')) throw new Error(NOT_A_NODE);
-      // Version 0.1.0 does not send the `upgrade` field.
-      yield { ...view, upgrade: view.upgrade ?? '' };
+      yield view;
     }
   }
 }

@@ -9,8 +9,10 @@ import type { TextConnection } from './text-connection.ts';
  * order, and are sent in base64, because they may contain any bytes.
  */
 
-/** How a node before 0.3.0 rejects the flag `e`. The flag `t` then gives the expiration time to within a second. */
-export const FLAG_UNSUPPORTED = 'CLIENT_ERROR invalid flag';
+/** Whether a reply means that the node does not know the command, or one of its flags. */
+export function isUnsupported(line: string): boolean {
+  return line === 'ERROR' || line.startsWith('CLIENT_ERROR invalid flag');
+}
 
 /** An item line of a reply. Fields that were not requested are NaN. */
 export interface ListingEntry {

@@ -14,7 +14,7 @@ import { CLUSTER_NAME, UNIT_DATA_DIR } from '../terminal/options.ts';
 /** What a node with the configured cluster name has reported about itself. */
 export interface ReachedNode {
   readonly nodeId: number;
-  /** Absent before version 0.5.0. The paths mean nothing here if the node runs in a container or behind a tunnel. */
+  /** The paths mean nothing here if the node runs in a container or behind a tunnel. */
   readonly files: NodeFiles | undefined;
   /** Returns the cluster id or a prefix of it; empty if the node has none yet. */
   readClusterId(): Promise<string>;

@@ -190,10 +190,6 @@ async function tryNode(
   const { kind, status, body } = result;
   if (body === null || status === 503 || redirectOf(result) !== null) return result;
   const code = kind === 'ACCESS_REFUSED' ? kind : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
-  if (status === 404) {
-    const what = `node ${node.id} runs an older version that does not support ${adminRequest.path}`;
-    return { kind: 'refused', error: new RaftkvError(code, what, 'Upgrade the node first.') };
-  }
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
 }
 

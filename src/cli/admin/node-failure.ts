@@ -17,6 +17,9 @@ export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED';
 type FailureKind = Mistake | 'down' | 'silent' | 'rejected';
 
 export const NOT_A_NODE = 'the server is not a raftkv node';
+export const TOO_OLD = 'the node is too old for this command';
+export const UPGRADE_REMEDY =
+  'Upgrade the cluster (docs/guides/upgrading.md), or use the raftkv command of its release.';
 /** The `cause` of a connection error if the handshake failed. Another node may still accept it. */
 export const TLS_REFUSED = 'TLS_REFUSED';
 

@@ -2,9 +2,9 @@ import type { Config } from '../../config/schema.ts';
 import type { RespondingNode } from '../../server/admin/responses.ts';
 import { describeServer, type OperatorAccess, readBody, requestChecked } from './admin-client.ts';
 import { discoverMembers, findUnlocated, isSameAddress, type MissingNode, selectNodes } from './members.ts';
-import { type AdminAddress, allFailedError, type FailedNode, failureOf, NodeFailure } from './node-failure.ts';
+import { type AdminAddress, allFailedError, type FailedNode, failureOf } from './node-failure.ts';
 
-/** Sends one admin request to every member, and tolerates nodes that are down or too old to know it. */
+/** Sends one admin request to every member, and tolerates nodes that are down. */
 
 /** Includes the second that `/clients` samples for. A frozen node delays the command by this much. */
 const RESPONSE_MS_MAX = 4_000;
@@ -20,8 +20,6 @@ interface Query<Body> {
   readonly path: string;
   /** A field that every valid response has. */
   readonly field: keyof Body & string;
-  /** The first release that has the route. */
-  readonly since: string;
 }
 
 export interface Responses<Body> {
@@ -64,7 +62,7 @@ async function queryMembers<Body>(
 async function queryNode<Body extends RespondingNode>(
   access: OperatorAccess,
   node: AdminAddress,
-  { path, field, since }: Query<Body>,
+  { path, field }: Query<Body>,
 ): Promise<Outcome<Body>> {
   try {
     const response = await requestChecked(access, node, { path, msMax: RESPONSE_MS_MAX });
@@ -72,8 +70,6 @@ async function queryNode<Body extends RespondingNode>(
     if (body.nodeId !== node.id) throw new Error(describeServer(body));
     return { body };
   } catch (error) {
-    const failure = failureOf(error, RESPONSE_MS_MAX);
-    if (failure.kind !== 'rejected' || failure.status !== 404) return { node, failure };
-    return { node, failure: new NodeFailure('rejected', `this command needs raftkv ${since} or later on the node`) };
+    return { node, failure: failureOf(error, RESPONSE_MS_MAX) };
   }
 }

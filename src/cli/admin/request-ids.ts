@@ -2,10 +2,8 @@ import { bytesText, formatCountWithNoun, percentText } from '../../base/format.t
 import type { RequestIdsSummary } from '../../kv/request-records.ts';
 import { readStats, type TextConnection } from './text-connection.ts';
 
-/** Returns undefined for a node before version 1.2.0. */
-export async function readRequestIds(server: TextConnection): Promise<RequestIdsSummary | undefined> {
+export async function readRequestIds(server: TextConnection): Promise<RequestIdsSummary> {
   const stats = await readStats(server, 'stats request_ids');
-  if (!stats.has('request_ids')) return undefined;
   const stat = (name: string) => Number(stats.get(name));
   return { count: stat('request_ids'), bytes: stat('request_ids_bytes'), usage: stat('request_ids_usage_ratio') };
 }

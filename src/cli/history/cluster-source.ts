@@ -106,7 +106,6 @@ async function* download({ access, node, clusterId, path, signal }: Download, ti
     }
   } catch (error) {
     const { status, message } = failureOf(timeout.signal.aborted ? timeout.signal.reason : error, msMax);
-    if (status === 404) throw new SourceError('its version is older than 0.3.0, so it cannot send its log', true);
     throw new SourceError(status === 204 ? 'it has no snapshot' : message);
   } finally {
     signal.removeEventListener('abort', abort);

@@ -123,7 +123,7 @@ function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode
  * or wiped node starts out empty.
  */
 function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
-  const sized = points.filter(({ items }) => items !== undefined).sort((a, b) => (b.items ?? 0) - (a.items ?? 0));
+  const sized = [...points].sort((a, b) => b.items - a.items);
   return sized.find(({ lagEntries }) => lagEntries !== null) ?? sized[0];
 }
 

@@ -20,7 +20,7 @@ export function buildHeadline(view: ClusterView): Headline {
   }
   const serving = view.voters.filter((id) => isServing(findNode(view, id)));
   // A node that is catching up to become a voter counts toward the total, but not yet as serving.
-  const all = new Set([...view.voters, ...(view.joining ?? [])]).size;
+  const all = new Set([...view.voters, ...view.joining]).size;
   const leader = findLeader(view);
   if (leader === null) return leaderlessHeadline(view);
   const failuresTolerated = serving.length - quorumSizeOf(view);

@@ -30,7 +30,7 @@ export interface HistoryPoint {
   readonly writeMs: Quantiles;
   /** The number of entries that the slowest reachable follower has not persisted yet. Null if there is no leader. */
   readonly lagEntries: number | null;
-  /** The size of the store. Null in gaps, and in the recorded past of nodes older than version 0.3.0. */
+  /** The size of the store. Null in gaps. */
   readonly items: number | null;
   readonly storeBytes: number | null;
   /** Nodes that this page saw as unreachable at any time since the previous point. */

@@ -7,8 +7,7 @@ import type { Outage } from './history.ts';
 
 /**
  * The incidents on the live page's timeline. Each node reports only what it saw, and forgets it on restart, so the page
- * accumulates the reports of all nodes and merges those that describe the same event. Outages and elections are derived
- * from fields that version 0.2.0 also sends; the other kinds need `NodeSample.incidents`.
+ * accumulates the reports of all nodes and merges those that describe the same event.
  */
 
 export interface Incident {
@@ -19,9 +18,9 @@ export interface Incident {
 }
 
 type Election = NodeSample['elections'][number];
-type TraceStep = NonNullable<NodeSample['electionSteps']>[number]['steps'][number];
+type TraceStep = NodeSample['electionSteps'][number]['steps'][number];
 /** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
-type IncidentReport = NonNullable<NodeSample['incidents']>[number] & { readonly by: number };
+type IncidentReport = NodeSample['incidents'][number] & { readonly by: number };
 
 export interface IncidentReports {
   /** Keyed by the event, which several nodes may report. */

@@ -80,18 +80,14 @@ function writeTrace(leader: number, write: Write, followers: Followers, voters: 
     atMs,
     ...{ leader, leaderDiskMs, trips, committedMs, appliedMs },
     axisEndMs: roundUpAxisEnd(doneMs === 0 ? lastMs : Math.min(lastMs, doneMs * AXIS_TO_COMMIT_RATIO_MAX)),
-    description: describeWrite(leader, write, followers, voters, committedMs),
+    description: describeWrite(leader, write, voters, committedMs),
   };
 }
 
-/**
- * Returns the followers known to have been sent the write. Version 0.1.0 does not report `sentTo`, so the currently
- * reachable followers are used instead.
- */
-function recipientFollowerIds({ sentTo, steps }: Write, followers: Followers): number[] {
-  const sent = sentTo ?? followers.flatMap(({ id, roundTripMs }) => (roundTripMs === null ? [] : [id]));
+/** Returns the followers known to have been sent the write. */
+function recipientFollowerIds({ sentTo, steps }: Write): number[] {
   const acknowledged = steps.filter(({ what }) => what === 'acknowledged').map(({ node }) => node);
-  return [...new Set([...sent, ...acknowledged])].sort((a, b) => a - b);
+  return [...new Set([...sentTo, ...acknowledged])].sort((a, b) => a - b);
 }
 
 const isDurable = (what: Write['steps'][number]['what']) => what === 'persisted' || what === 'acknowledged';
@@ -104,14 +100,8 @@ export function estimateTrip(node: number, responseMs: number, roundTripMs: numb
   return { node, arrivedMs: oneWayMs, respondedMs: responseMs - oneWayMs, responseMs };
 }
 
-function describeWrite(
-  leader: number,
-  write: Write,
-  followers: Followers,
-  voters: number,
-  committedMs: number | null,
-): string {
-  const others = recipientFollowerIds(write, followers);
+function describeWrite(leader: number, write: Write, voters: number, committedMs: number | null): string {
+  const others = recipientFollowerIds(write);
   const sent = others.length === 0 ? '' : ` and sent it to ${nodesText(others)}`;
   const received = `Node ${write.proposer} received ${write.writes === 1 ? 'a write' : `${countText(write.writes)} writes at once`}`;
   const who = write.proposer === leader ? `${received}, ` : `${received}. The leader, node ${leader}, `;

@@ -16,8 +16,7 @@ export function showSummary(view: ClusterView): void {
   requireElement('others').hidden = true;
   const changes = [
     ...(view.memberChange === '' ? [] : [toSentence(view.memberChange)]),
-    // The node may have been rolled back to 0.1.0 since it served this page, and that version omits `upgrade`.
-    ...(view.upgrade ? [toSentence(view.upgrade)] : []),
+    ...(view.upgrade === '' ? [] : [toSentence(view.upgrade)]),
   ];
   showProblems([...view.healthProblems, ...view.warnings], changes);
 }

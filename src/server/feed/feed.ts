@@ -110,7 +110,8 @@ export class ClusterFeed implements SampleHandler {
 
   readonly #recordHistoryStep = (): void => {
     const { clock, read } = this.#options;
-    this.#historyRecorder.finishStep(buildSample(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
+    const sample = buildSample(read(), { elections: [], electionSteps: [], incidents: [], lastWrite: null });
+    this.#historyRecorder.finishStep(sample, clock.monotonicMs());
     this.#cancelHistoryTimer = clock.after(HISTORY_STEP_MS, this.#recordHistoryStep);
   };
 

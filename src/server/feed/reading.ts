@@ -12,8 +12,8 @@ import type { CapacityProblem, Resource } from './capacity.ts';
 export interface NodeStatus extends ReplicaStatus {
   /** The resources whose exhaustion makes this node reject requests; absent before version 0.4.0. */
   readonly full?: readonly Resource[];
-  /** `healthProblem` without the problems of `full`; absent before version 0.5.0. */
-  readonly replicaProblem?: string;
+  /** `healthProblem` without the problems of `full`. */
+  readonly replicaProblem: string;
   /** Absent before version 1.2.0, and until the client port is open. */
   readonly requestIds?: RequestIdsSummary | undefined;
 }

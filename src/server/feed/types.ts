@@ -49,9 +49,9 @@ const historyPointSchema = z.object({
   lagEntries: z.nullable(nonNegativeSchema),
   /** Members that were disconnected from this node at some point during the step. */
   away: nodes,
-  /** The size of the store at the end of the step. Added in version 0.3.0. */
-  items: z.optional(nonNegativeSchema),
-  storeBytes: z.optional(nonNegativeSchema),
+  /** The size of the store at the end of the step. */
+  items: nonNegativeSchema,
+  storeBytes: nonNegativeSchema,
 });
 
 /**
@@ -196,39 +196,35 @@ export const nodeSampleSchema = z.object({
    * The steps of the last elections in which this node took part, oldest first. `src/server/feed/election-tracer.ts`
    * documents the steps and their fields.
    */
-  electionSteps: z.optional(
-    boundedObjectArray(ELECTIONS_TRACED_MAX, {
-      atMs: nonNegativeSchema,
+  electionSteps: boundedObjectArray(ELECTIONS_TRACED_MAX, {
+    atMs: nonNegativeSchema,
+    term: nonNegativeSchema,
+    leader: z.nullable(nodeIdSchema),
+    voters: nonNegativeSchema,
+    steps: boundedObjectArray(ELECTION_STEPS_MAX, {
+      what: z.enum(ELECTION_EVENTS),
+      node: nodeIdSchema,
       term: nonNegativeSchema,
-      leader: z.nullable(nodeIdSchema),
-      voters: nonNegativeSchema,
-      steps: boundedObjectArray(ELECTION_STEPS_MAX, {
-        what: z.enum(ELECTION_EVENTS),
-        node: nodeIdSchema,
-        term: nonNegativeSchema,
-        afterMs: nonNegativeSchema,
-      }),
+      afterMs: nonNegativeSchema,
     }),
-  ),
+  }),
   /**
-   * This node's latest incidents; `src/server/feed/incident-log.ts` documents the fields of each kind. Added in version
-   * 0.3.0. Names are not validated, so that a new kind or reason from a later version does not invalidate the sample.
+   * This node's latest incidents; `src/server/feed/incident-log.ts` documents the fields of each kind. Names are not
+   * validated, so that a new kind or reason from a later version does not invalidate the sample.
    */
-  incidents: z.optional(
-    boundedObjectArray(INCIDENTS_MAX, {
-      kind: textSchema,
-      atMs: nonNegativeSchema,
-      ageMs: nonNegativeSchema,
-      node: z.optional(nodeIdSchema),
-      term: z.optional(nonNegativeSchema),
-      reason: z.optional(textSchema),
-      index: z.optional(nonNegativeSchema),
-      change: z.optional(textSchema),
-      count: z.optional(nonNegativeSchema),
-      durationMs: z.optional(nonNegativeSchema),
-      cpuMs: z.optional(nonNegativeSchema),
-    }),
-  ),
+  incidents: boundedObjectArray(INCIDENTS_MAX, {
+    kind: textSchema,
+    atMs: nonNegativeSchema,
+    ageMs: nonNegativeSchema,
+    node: z.optional(nodeIdSchema),
+    term: z.optional(nonNegativeSchema),
+    reason: z.optional(textSchema),
+    index: z.optional(nonNegativeSchema),
+    change: z.optional(textSchema),
+    count: z.optional(nonNegativeSchema),
+    durationMs: z.optional(nonNegativeSchema),
+    cpuMs: z.optional(nonNegativeSchema),
+  }),
   /**
    * A trace of one recent write, as seen by the leader; null if this node is not the leader or there has been no write
    * since watching started.
@@ -246,7 +242,7 @@ export const nodeSampleSchema = z.object({
        * The followers to which the leader sent the entry immediately. The others were unreachable or had too much in
        * flight.
        */
-      sentTo: z.optional(nodes),
+      sentTo: nodes,
       /** In chronological order. `afterMs` is the time elapsed since `atMs`. */
       steps: boundedObjectArray(WRITE_STEPS_MAX, {
         /**
@@ -288,8 +284,8 @@ export interface ClusterView {
   readonly http?: { readonly port: number; readonly tls: boolean; readonly host?: string } | undefined;
   readonly voters: readonly number[];
   readonly learners: readonly number[];
-  /** Members that will become voters, possibly again, once they have caught up. Not reported by version 0.1.0. */
-  readonly joining?: readonly number[] | undefined;
+  /** Members that will become voters, possibly again, once they have caught up. */
+  readonly joining: readonly number[];
   /** The id of the leader; null if no leader is known. */
   readonly leader: number | null;
   readonly term: number;

@@ -60,12 +60,6 @@ describe('the feed client', () => {
     expect(await follow([port], 2)).toEqual(['view of 2', 'view of 2']);
   });
 
-  it('accepts views from version 0.1.0, which have no upgrade field', async () => {
-    const { upgrade: _, ...view } = viewAfter(0);
-    const port = await serve((response) => begin(response).write(`data: ${JSON.stringify(view)}\n\n`));
-    expect(await follow([port], 1)).toEqual(['view of 2']);
-  });
-
   it('fails over to the next node when one dies', async () => {
     const first = await serve((response) => {
       sending(1)(response);

@@ -58,6 +58,7 @@ const answer = (nodeId: number, term: number, leader: number, changes: object = 
       peersConnected: [1, 2, 3].filter((id) => id !== nodeId),
       refusesWrites: false,
       healthProblem: '',
+      replicaProblem: '',
       warnings: [],
     },
     ...changes,
@@ -377,7 +378,10 @@ describe('raftkv status --wait', () => {
     ['not connected', replicaAnswer(1, { peersConnected: [2] })],
     ['different cluster', replicaAnswer(1, { clusterId: 'f'.repeat(32) })],
     ['membership change', replicaAnswer(1, { memberChange: 'adding node 4' })],
-    ['disk is full', replicaAnswer(1, { healthProblem: 'its disk is full; the store is full', full: ['store'] })],
+    [
+      'disk is full',
+      replicaAnswer(1, { healthProblem: 'its disk is full; the store is full', replicaProblem: 'its disk is full' }),
+    ],
     ['has expired', answer(1, 3, 2, { certificateExpiryMs: 1 })],
   ])('fails although a majority is serving: %s', (obstacle, body) => expectTimeout(body, obstacle));
 

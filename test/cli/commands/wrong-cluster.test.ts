@@ -13,7 +13,6 @@ import { closedPort } from '../../support/closed-port.ts';
 import { type Cluster, startCluster, untilHighestLevel } from '../../support/cluster.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { serveScript } from './copy/scripted-server.ts';
-import { createFakeAdmin } from './fake-admin.ts';
 
 const HOST = '127.0.0.1';
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-wrong-cluster-'));
@@ -162,7 +161,7 @@ describe('a command in another project with the same cluster name and ports', ()
     });
   });
 
-  it('compares the cluster id if the node does not report its files, as in version 0.4.0', async () => {
+  it('compares the cluster id if the node does not report its files', async () => {
     const port = await serveScript((line) =>
       line.startsWith('mn') ? 'MN abcd\r\n' : 'STAT cluster test\r\nSTAT node_id 1\r\nEND\r\n',
     );
@@ -172,10 +171,10 @@ describe('a command in another project with the same cluster name and ports', ()
   });
 });
 
-const configOf = (clientPorts: readonly number[], adminPort = closedPort()) =>
+const configOf = (clientPorts: readonly number[]) =>
   writeConfig({
     nodes: clientPorts.map((clientPort, i) => {
-      return { id: i + 1, host: HOST, clientPort, peerPort: closedPort(10 + i), adminPort: adminPort + i };
+      return { id: i + 1, host: HOST, clientPort, peerPort: closedPort(10 + i), adminPort: closedPort(20 + i) };
     }),
   });
 
@@ -218,27 +217,19 @@ describe('the cluster check on a client port', () => {
     expect((await get(configOf([port]))).stderr).toMatch(/is not a raftkv node\n.*\n\(WRONG_CLUSTER\)/);
   });
 
-  it.each([
-    ['check', 'abcd', 0, /^none\n$/],
-    ['shop', 'abcd', 65, /node 1 of cluster shop/],
-    ['check', '1234', 65, /cluster id abcd, but the admin port reports 1234ef/],
-  ])('queries the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
+  it.each(['--config', '--url'])('sends nothing to a node that reports no cluster name, with %s', async (option) => {
+    const requests: string[] = [];
     const port = await serveScript((line) => {
       if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
-      return line.startsWith('mn') ? 'MN abcd\r\n' : line === 'version' ? 'VERSION 1.6.45\r\n' : 'EN\r\n';
+      if (line.startsWith('mn')) return 'MN abcd\r\n';
+      if (line === 'version') return 'VERSION 1.6.45\r\n';
+      requests.push(line);
+      return 'EN\r\n';
     });
-    const body = { cluster, nodeId: 1, replica: { clusterId: `${id}ef` } };
-    const admin = await createFakeAdmin(() => ({ status: 200, body }));
-    onTestFinished(admin.close);
-    const result = await runCommandInProcess(['cli', 'keys', '--config', configOf([port], admin.port)]);
-    expect(result).toMatchObject({ code, stderr: expect.stringMatching(stderr) });
-  });
-
-  it('stops if the admin port of an older node is unreachable', async () => {
-    const { port } = await serveStore();
-    const { code, stderr } = await runCommandInProcess(['cli', 'keys', '--config', configOf([port])]);
-    expect(stderr).toMatch(/^raftkv: cannot verify that this is cluster check: .*connection refused\)\n.*--url/);
-    expect(code).toBe(65);
+    const target = option === '--url' ? `raftkv://${HOST}:${port}` : configOf([port]);
+    const { code, stderr } = await runCommandInProcess(['cli', 'keys', option, target]);
+    expect(stderr).toMatch(/too old for this command.*\nUpgrade the cluster.*\n\(WRONG_CLUSTER\)/);
+    expect({ code, requests }).toEqual({ code: 65, requests: [] });
   });
 });
 

@@ -13,6 +13,8 @@ type PastPoint = NonNullable<Past['points'][number]>;
 const NOW_MS = 1_000_000;
 const pointWith = (changes: Partial<PastPoint>): PastPoint => ({
   ...{ reads: 0, writes: 0, readDurations: [], writeDurations: [], lagEntries: null, away: [] },
+  items: 0,
+  storeBytes: 0,
   ...changes,
 });
 const nodeWithPast = (newestMs: number, ...points: Past['points']): TestNode => ({
@@ -127,17 +129,11 @@ describe('a newly opened page', () => {
     expect(outagesOf(nodes)).toEqual([[-4_000, -2_000, [3]]]);
   });
 
-  it('takes the store size from the leader, or else from any node whose version records it', () => {
+  it('takes the store size from the leader, or else from any node that was running', () => {
     const sized = (items: number, lagEntries: number | null = null) =>
       pointWith({ items, storeBytes: 10 * items, lagEntries });
-    const [old, oldLeader] = [pointWith({}), pointWith({ lagEntries: 0 })];
-    const nodes = [
-      nodeWithPast(10_000, old, sized(0), sized(9)),
-      nodeWithPast(10_000, old, sized(5), sized(2, 0)),
-      nodeWithPast(10_000, oldLeader, oldLeader, old),
-    ];
+    const nodes = [nodeWithPast(10_000, null, sized(9)), nodeWithPast(10_000, sized(5), sized(2, 0))];
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).map(({ items, storeBytes }) => [items, storeBytes])).toEqual([
-      [null, null],
       [5, 50],
       [2, 20],
     ]);

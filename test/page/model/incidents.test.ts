@@ -92,7 +92,7 @@ describe('the incidents', () => {
     ]);
   });
 
-  it('show a transfer whose old leader has stopped or runs version 0.2.0', () => {
+  it('show a transfer whose old leader has stopped', () => {
     expect(incidentsIn([viewAt(1_000, {}, startedBy('invited'), startedBy('linkLost'))], NODE_2_ELECTED)).toEqual([
       '500 Transfer: Node 1 transferred leadership to node 2. See the log of node 1 for the reason.',
     ]);

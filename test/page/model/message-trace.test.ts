@@ -13,6 +13,7 @@ const lastWrite: NonNullable<NodeSample['lastWrite']> = {
   atMs: 5,
   proposer: 2,
   writes: 1,
+  sentTo: [2],
   steps: [
     { what: 'appended', node: 1, afterMs: 0 },
     { what: 'persisted', node: 1, afterMs: 0.8 },

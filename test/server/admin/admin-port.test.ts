@@ -68,7 +68,7 @@ async function open(changes: Partial<AdminPortOptions> = {}): Promise<AdminPort>
   const port = await openAdminPort({
     ...adminPortOptions(),
     clock,
-    read: () => createMetricsReading({ status: replicaStatus, uptimeSeconds: 12 }),
+    read: () => createMetricsReading({ status: { ...replicaStatus, replicaProblem: '' }, uptimeSeconds: 12 }),
     ...changes,
   });
   opened.push(port);
@@ -138,7 +138,7 @@ describe('the admin port', () => {
       ready: true,
       reason: '',
       access: { users: null, passwords: null, permissions: null },
-      replica: replicaStatus,
+      replica: { ...replicaStatus, replicaProblem: '' },
     });
   });
 

@@ -13,6 +13,8 @@ export function sampleWith(changes: Partial<NodeSample> = {}): NodeSample {
     operations: { get: 0, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 },
     requestDurations: { boundsMs: [1, 10, 100], reads: [0, 0, 0, 0], writes: [0, 0, 0, 0] },
     ...{ followers: [], elections: [], lastWrite: null },
+    electionSteps: [],
+    incidents: [],
     ...changes,
   };
 }

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import type { KeyPattern } from '../../../base/key-pattern.ts';
 import { checkPrefix } from '../../../client/arguments.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { decodeKey, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { listPage, MORE_PAGES } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import { quoteWordIfNeeded } from './words.ts';
 
@@ -23,23 +23,17 @@ export async function listKeys(
   pattern?: KeyPattern,
 ): Promise<string[]> {
   const start = Buffer.from(checkPrefix(prefix, '')).toString('latin1');
-  const matches = (key: string) => key.startsWith(start) && (pattern?.matches(Buffer.from(key, 'latin1')) ?? true);
-  const keys = await withAnyNode(
-    nodes,
-    async (server) => (await listPages(server, start, countMax, matches)) ?? dumpKeys(server, matches),
-  );
+  const matches = (key: string) => pattern?.matches(Buffer.from(key, 'latin1')) ?? true;
+  const keys = await withAnyNode(nodes, (server) => listPages(server, start, countMax, matches));
   return keys.sort().map(formatKey);
 }
 
-type KeyFilter = (key: string) => boolean;
-
-/** Pages through `list`. Returns null if the node runs an older version that lacks the command. */
 async function listPages(
   server: TextConnection,
   prefix: string,
   countMax: number,
-  matches: KeyFilter,
-): Promise<string[] | null> {
+  matches: (key: string) => boolean,
+): Promise<string[]> {
   const keys: string[] = [];
   let lastKey = '';
   for (let last = MORE_PAGES; last === MORE_PAGES && keys.length <= countMax; ) {
@@ -47,22 +41,8 @@ async function listPages(
       lastKey = key;
       if (matches(key)) keys.push(key);
     });
-    if (last.startsWith('ERROR')) return null;
     if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
   }
-  return keys;
-}
-
-async function dumpKeys(server: TextConnection, matches: KeyFilter): Promise<string[]> {
-  const keys: string[] = [];
-  await server.send('lru_crawler metadump all\r\n', (line) => {
-    const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
-    if (line === 'OK' || line === 'END') return line === 'END';
-    if (listed === undefined) throw replyError(line, DENIED_REMEDY);
-    const key = decodeKey(listed);
-    if (matches(key)) keys.push(key);
-    return false;
-  });
   return keys;
 }
 

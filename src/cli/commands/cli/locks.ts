@@ -1,8 +1,7 @@
-import { RaftkvError } from '../../../base/errors.ts';
 import { lockValueOf } from '../../../base/lock-id.ts';
 import { parseMetaFlags } from '../../../client/items.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { FLAG_UNSUPPORTED, listPage, MORE_PAGES, parsePrefix } from '../../admin/listing.ts';
+import { listPage, MORE_PAGES, parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
 import { DENIED_REMEDY, formatKey } from './keys.ts';
@@ -26,7 +25,8 @@ const LIST_FLAGS = 'l v t';
  * @throws RaftkvError see `withAnyNode` and `replyError`
  */
 export async function describeLocks(nodes: readonly ServerAccess[], prefix: string) {
-  const locks = await listLocks(nodes, parsePrefix(prefix));
+  const start = parsePrefix(prefix);
+  const locks = await withAnyNode(nodes, (server) => listLocks(server, start));
   if (locks.length === 0) return null;
   // The label comes last, because a long one would push the other columns off the screen.
   const rows = locks.map(({ key, label, token, ttl, waiters }) => [
@@ -46,26 +46,7 @@ export async function describeLocks(nodes: readonly ServerAccess[], prefix: stri
   };
 }
 
-/** Skips older nodes, so that one upgraded node is enough. */
-async function listLocks(nodes: readonly ServerAccess[], prefix: string): Promise<HeldLock[]> {
-  const message = 'listing locks needs raftkv 1.2.0 or later';
-  let olderNodeCount = 0;
-  try {
-    return await withAnyNode(nodes, async (server) => {
-      const locks = await listPages(server, prefix);
-      if (locks !== null) return locks;
-      olderNodeCount++;
-      throw new RaftkvError('PEER_UNREACHABLE', message);
-    });
-  } catch (error) {
-    if (olderNodeCount < nodes.length) throw error;
-    const remedy = 'Upgrade the nodes. Until then, `raftkv cli list PREFIX` shows the locks among the other items.';
-    throw new RaftkvError('REQUEST_REFUSED', message, remedy);
-  }
-}
-
-/** Returns null if the node's version cannot list locks. */
-async function listPages(server: TextConnection, prefix: string): Promise<HeldLock[] | null> {
+async function listLocks(server: TextConnection, prefix: string): Promise<HeldLock[]> {
   const locks: HeldLock[] = [];
   for (let last = MORE_PAGES; last === MORE_PAGES; ) {
     last = await listPage(server, prefix, locks.at(-1)?.key ?? '', LIST_FLAGS, ({ key, cas }, line, value) => {
@@ -73,7 +54,6 @@ async function listPages(server: TextConnection, prefix: string): Promise<HeldLo
       const label = lockValueOf(value?.toString('latin1') ?? '');
       locks.push({ key, label, token: cas, ttl: Number(flags.get('t')), waiters: Number(flags.get('w')) });
     });
-    if (last.startsWith(FLAG_UNSUPPORTED) || last === 'ERROR') return null;
     if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
   }
   return locks;

@@ -3,7 +3,7 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { encodeKey } from '../../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
-import { decodeKey, FLAG_UNSUPPORTED, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { decodeKey, isUnsupported, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import { connectServer, readStats, requestLine, type ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
 
@@ -170,7 +170,7 @@ async function listPrefix(job: ListingJob): Promise<number | null> {
       });
     }
     if (lastLine.startsWith('EN')) return storeBytes;
-    if (lastLine === 'ERROR' || lastLine === FLAG_UNSUPPORTED) return null;
+    if (isUnsupported(lastLine)) return null;
     throw listingError(lastLine);
   } finally {
     server.close();

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../../base/errors.ts';
 import { isDenial } from '../../../client/nodes/outcomes.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { FLAG_UNSUPPORTED, listPage, parseListingLine, prefixArgument } from '../../admin/listing.ts';
+import { listPage, parseListingLine, prefixArgument } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import type { ItemSink } from './exported-items.ts';
 
@@ -19,9 +19,7 @@ const DENIED_REMEDY = 'Pass --prefix with a prefix that this user may read, or s
 export function readCluster(nodes: readonly ServerAccess[], sink: ItemSink): Promise<void> {
   return withAnyNode(nodes, async (server) => {
     sink.items.clear();
-    const request = `follow ${prefixArgument(sink.prefix)} b v f`;
-    let lastLine = await readUntilConsistent(server, `${request} e`, sink);
-    if (lastLine === FLAG_UNSUPPORTED) lastLine = await readUntilConsistent(server, `${request} t`, sink);
+    const lastLine = await readUntilConsistent(server, sink);
     if (!lastLine.startsWith('EN ')) throw replyError(lastLine, DENIED_REMEDY);
   });
 }
@@ -39,14 +37,10 @@ export function hasKeysWith(nodes: readonly ServerAccess[], prefix: string): Pro
 }
 
 /** Returns the line that ended the reply: `EN` with a position, or an error. */
-async function readUntilConsistent(
-  server: TextConnection,
-  request: string,
-  { items, onProgress }: ItemSink,
-): Promise<string> {
+async function readUntilConsistent(server: TextConnection, { prefix, items, onProgress }: ItemSink): Promise<string> {
   let lastLine = '';
   let restarts = 0;
-  await server.send(`${request}\r\n`, (line, value) => {
+  await server.send(`follow ${prefixArgument(prefix)} b v f e\r\n`, (line, value) => {
     if (value !== null) items.set({ ...parseListingLine(line), value });
     else if (line.startsWith('NF ')) items.delete(parseListingLine(line).key);
     else if (line === 'RS') {

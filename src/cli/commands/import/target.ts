@@ -1,9 +1,7 @@
-import { RaftkvError } from '../../../base/errors.ts';
 import { joinWithCrlf } from '../../../client/items.ts';
 import type { Sender } from '../../../client/nodes/failover.ts';
-import type { Reply } from '../../../client/nodes/reply-reader.ts';
 import { absoluteExptime, base64Key } from '../../../memcached/encoding.ts';
-import { FLAG_UNSUPPORTED, parseListingLine } from '../../admin/listing.ts';
+import { parseListingLine } from '../../admin/listing.ts';
 import { expirySeconds, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
 
 /** The requests that `raftkv import` sends to the cluster. */
@@ -17,13 +15,10 @@ export interface ExistingItem {
 
 const LIST_LAST_LINE_PATTERN = /^EN/;
 const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
-/** The error of an expiration time that is derived from a remaining TTL, which is rounded and read a little later. */
-const TTL_TOLERANCE_SECONDS = 2;
 
 export class ImportTarget {
   readonly #sender: Sender;
-  #expiryFlag: 'e' | 't' = 'e';
-  #canCheckPermissions: boolean;
+  readonly #canCheckPermissions: boolean;
 
   /** @param canCheckPermissions whether the cluster might deny a write */
   constructor(sender: Sender, canCheckPermissions: boolean) {
@@ -39,12 +34,13 @@ export class ImportTarget {
     const key = base64Key(item.key);
     // Most keys of an import are new, and `me` is much cheaper than a listing.
     if ((await this.#sender.send([key], joinWithCrlf([`me ${key} b`]), 'read')).line === 'EN') return null;
-    const [reply] = await this.#listExactKey(key);
+    const request = joinWithCrlf([`list ${key} o b v f e`]);
+    const listing = await this.#sender.send([key], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
+    const [reply] = listing.before ?? [];
     const value = reply?.values.get('');
     if (reply === undefined || value === undefined) return null;
     const { cas, flags, expiresAtMs } = parseListingLine(reply.line);
-    const [found, wanted] = [exptimeOf(expiresAtMs), exptimeOf(item.expiresAtMs)];
-    const isSameExpiry = Math.abs(found - wanted) <= (this.#expiryFlag === 'e' ? 0 : TTL_TOLERANCE_SECONDS);
+    const isSameExpiry = exptimeOf(expiresAtMs) === exptimeOf(item.expiresAtMs);
     return {
       cas,
       valueBytes: value.length,
@@ -78,25 +74,7 @@ export class ImportTarget {
     const commands = ['begin', `check ${first} 0`, `check ${first} 1`, ...names.map((name) => `touch ${name} 0`)];
     const body = `${commands.join('\r\n')}\r\n`;
     const shape = { lastLine: COMMIT_LAST_LINE_PATTERN, numberAt: body.length };
-    try {
-      await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'once', shape);
-    } catch (error) {
-      if (!(error instanceof RaftkvError) || error.code !== 'NOT_DONE') throw error;
-      // A cluster without transactions is too old to have permissions. If it is down instead, the next request fails.
-      this.#canCheckPermissions = false;
-    }
-  }
-
-  async #listExactKey(key: string): Promise<readonly Reply[]> {
-    const flag = this.#expiryFlag;
-    try {
-      const request = joinWithCrlf([`list ${key} o b v f ${flag}`]);
-      return (await this.#sender.send([key], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN })).before ?? [];
-    } catch (error) {
-      if (flag === 't' || !(error instanceof RaftkvError) || !error.message.includes(FLAG_UNSUPPORTED)) throw error;
-      this.#expiryFlag = 't';
-      return this.#listExactKey(key);
-    }
+    await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'once', shape);
   }
 }
 

@@ -19,15 +19,11 @@ export interface SlowlogOptions {
 export async function slowlogCommand({ node, clients, limit, json, ...options }: SlowlogOptions): Promise<void> {
   const config = loadClientConfig(options.config);
   const scope = { config, access: await loadOperatorAccess(config), node };
-  const since = '0.3.0';
   if (clients) {
-    const report = mergeClients(await queryNodes<ClientsBody>(scope, { path: '/clients', field: 'clients', since }));
+    const report = mergeClients(await queryNodes<ClientsBody>(scope, { path: '/clients', field: 'clients' }));
     print(json ? jsonText(report) : describeClients(report));
   } else {
-    const report = mergeSlowLogs(
-      await queryNodes<SlowLogBody>(scope, { path: '/slowlog', field: 'requests', since }),
-      limit,
-    );
+    const report = mergeSlowLogs(await queryNodes<SlowLogBody>(scope, { path: '/slowlog', field: 'requests' }), limit);
     print(
       json ? jsonText(report) : describeSlowLog(report),
       report.requests.map(({ key }) => key),

@@ -8,8 +8,7 @@ export interface QuotaUsage {
 }
 
 /**
- * Returns the quotas that cover any key under `scope` and that the user may see, fullest first. A node whose version
- * has no quotas responds with an error, and so reports none.
+ * Returns the quotas that cover any key under `scope` and that the user may see, fullest first.
  * @param scope a latin1 string
  */
 export async function readQuotaUsage(server: TextConnection, scope: string): Promise<QuotaUsage[]> {

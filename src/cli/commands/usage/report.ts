@@ -153,7 +153,7 @@ export function usageJson({
   return {
     cluster,
     store,
-    ...(requestIds?.count && { requestIds }),
+    ...(requestIds.count > 0 && { requestIds }),
     ...(quotas.length > 0 && { quotas }),
     ...prefixJson(tree),
     largest: largest.map(({ key, bytes, expiresAtMs }) => {

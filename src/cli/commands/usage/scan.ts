@@ -29,7 +29,7 @@ export interface LargeItem {
 export interface StoreUsage {
   /** The whole store, regardless of the prefix. */
   readonly store: { readonly items: number; readonly bytes: number; readonly bytesMax: number };
-  readonly requestIds?: RequestIdsSummary | undefined;
+  readonly requestIds: RequestIdsSummary;
   readonly quotas: readonly QuotaUsage[];
   readonly tree: PrefixUsage;
   readonly largest: readonly LargeItem[];

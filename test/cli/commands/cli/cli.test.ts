@@ -8,16 +8,13 @@ import { serveStore } from '../../../support/client-port.ts';
 import { closedPort } from '../../../support/closed-port.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { serveScript } from '../copy/scripted-server.ts';
-import { createFakeAdmin } from '../fake-admin.ts';
 
 /** Writes the configuration of a single-node cluster with this client port. */
-async function writeConfig(clientPort: number): Promise<string> {
-  const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1, replica: null } }));
-  onTestFinished(admin.close);
+function writeConfig(clientPort: number): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-cli-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const config = join(folder, 'cluster.json');
-  const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: closedPort(), adminPort: admin.port };
+  const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: closedPort(), adminPort: closedPort(2) };
   writeFileSync(config, JSON.stringify({ cluster: 'demo', nodes: [node] }));
   return config;
 }
@@ -25,11 +22,11 @@ async function writeConfig(clientPort: number): Promise<string> {
 describe('raftkv cli', () => {
   it('suggests `raftkv status` when a request could not be executed', async () => {
     const port = await serveScript((line) => {
-      if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
+      if (line.startsWith('stats')) return 'STAT node_id 1\r\nSTAT cluster demo\r\nEND\r\n';
       if (line === 'x') return '';
       return line.startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n';
     });
-    const config = await writeConfig(port);
+    const config = writeConfig(port);
     await expect(cliCommand(['set', 'a', 'x'], { config, json: false, invocation: {} })).rejects.toMatchObject({
       code: 'NOT_DONE',
       remedy: 'Run `raftkv status` to diagnose the problem.',
@@ -37,7 +34,7 @@ describe('raftkv cli', () => {
   });
 
   it('fails if a transaction ends without its `commit`', async () => {
-    const config = await writeConfig((await serveStore()).port);
+    const config = writeConfig((await serveStore({}, undefined, { cluster: 'demo' })).port);
     const { code, stderr } = await runCommandInProcess(['cli', '--config', config, 'begin']);
     expect([code, stderr]).toEqual([1, 'nothing was changed, because the transaction ended without `commit`\n']);
   });
@@ -45,12 +42,7 @@ describe('raftkv cli', () => {
 
 describe('raftkv cli keys', () => {
   it('suggests `raftkv status` if the cluster is down', async () => {
-    const { code, stderr } = await runCommandInProcess([
-      'cli',
-      'keys',
-      '--config',
-      await writeConfig(await closedPort(1)),
-    ]);
+    const { code, stderr } = await runCommandInProcess(['cli', 'keys', '--config', writeConfig(await closedPort(1))]);
     expect([code, stderr]).toEqual([69, expect.stringContaining('Run `raftkv status`')]);
     expect(stderr).not.toContain('--from');
   });
@@ -59,10 +51,10 @@ describe('raftkv cli keys', () => {
 describe('a raftkv cli transaction', () => {
   /** Runs the lines as standard input, and returns the keys in the store afterward. */
   async function run(...lines: string[]) {
-    const { port, replica } = await serveStore();
+    const { port, replica } = await serveStore({}, undefined, { cluster: 'demo' });
     const input = Readable.from([Buffer.from(lines.join('\n'))]);
     vi.spyOn(process, 'stdin', 'get').mockReturnValue(input as typeof process.stdin);
-    const result = await runCommandInProcess(['cli', '--config', await writeConfig(port)]);
+    const result = await runCommandInProcess(['cli', '--config', writeConfig(port)]);
     return { ...result, keys: [...replica.view.entries()].map(([key]) => key).sort() };
   }
 

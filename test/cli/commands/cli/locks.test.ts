@@ -52,13 +52,12 @@ describe('raftkv cli locks', () => {
     ]);
   });
 
-  it('skips an older node, and asks for an upgrade if there is no other', async () => {
+  it('asks for an upgrade if the node cannot list locks', async () => {
     const older = await serveScriptedNode(() => 'CLIENT_ERROR invalid flag\r\n');
-    const { port, send } = await serveCluster();
-    await send(takeLock('job'));
-    expect((await commandFor([older, port])('cli', 'locks')).stdout).toContain('job');
-    const { code, stderr } = await commandFor([older])('cli', 'locks');
-    expect([code, stderr]).toEqual([65, expect.stringMatching(/needs raftkv 1\.2\.0.*Upgrade the nodes/s)]);
+    expect(await commandFor([older])('cli', 'locks')).toMatchObject({
+      code: 65,
+      stderr: expect.stringMatching(/the node is too old for this command.*Upgrade the cluster/s),
+    });
   });
 
   it('is suggested for `raftkv locks`', async () => {

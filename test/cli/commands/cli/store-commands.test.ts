@@ -141,33 +141,14 @@ describe('raftkv cli commands', () => {
     expect((await run('keys missing')).text).toBe('none');
   });
 
-  it('list the keys of a server that does not support `list`', async () => {
-    const asked: string[] = [];
-    const dump =
-      'key=b%2F1 exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \nkey=a exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \n';
-    const port = await serveScript((request) => {
-      if (request === 'version') return 'VERSION 1.6.45\r\n';
-      asked.push(request);
-      return request.startsWith('list') ? 'ERROR\r\n' : `OK\r\n${dump}END\r\n`;
-    });
-    const access = { address: { host: '127.0.0.1', port }, tls: null, login: null };
-    expect([await listKeys([access], ''), await listKeys([access], 'b')]).toEqual([['a', 'b/1'], ['b/1']]);
-    expect(asked[0]).toBe('list * b');
-  });
-
   it.each([
     ['CLIENT_ERROR permission denied: user shop lacks read permission for all keys', 'ACCESS_REFUSED'],
     ['SERVER_ERROR no quorum', 'PEER_UNREACHABLE'],
+    ['ERROR', 'REQUEST_REFUSED'],
   ])('fail instead of listing no keys if the node replies %s', async (reply, code) => {
-    // The second server does not support `list`, and rejects the fallback.
-    for (const listReply of [reply, 'ERROR']) {
-      const port = await serveScript((request) => {
-        if (request === 'version') return 'VERSION 1.6.45\r\n';
-        return `${request.startsWith('list') ? listReply : reply}\r\n`;
-      });
-      const access = { address: { host: '127.0.0.1', port }, tls: null, login: null };
-      await expect(listKeys([access], '')).rejects.toMatchObject({ code });
-    }
+    const port = await serveScript((request) => (request === 'version' ? 'VERSION 1.6.45\r\n' : `${reply}\r\n`));
+    const access = { address: { host: '127.0.0.1', port }, tls: null, login: null };
+    await expect(listKeys([access], '')).rejects.toMatchObject({ code });
   });
 
   it('quote a multiline value so that it cannot be mistaken for another item', async () => {

@@ -9,7 +9,6 @@ import { closedPort } from '../../../support/closed-port.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { FakeReplica } from '../../../support/fake-replica.ts';
 import { credentialsOf, passwordOf } from '../../../support/users.ts';
-import { createFakeAdmin } from '../fake-admin.ts';
 import { serveScript } from './scripted-server.ts';
 
 let folder: string;
@@ -20,12 +19,13 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 const HOST = '127.0.0.1';
 
+const serveNode: typeof serveStore = (limits, replica, options) =>
+  serveStore(limits, replica, { cluster: 'shop', ...options });
+
 /** Runs `raftkv copy --json` against a single-node target cluster. */
 async function copy(from: number, target: ServedStore, ...flags: string[]) {
-  const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'shop', nodeId: 1, replica: null } }));
-  onTestFinished(admin.close);
   const config = join(folder, `${target.port}.json`);
-  const node = { id: 1, host: HOST, clientPort: target.port, peerPort: closedPort(), adminPort: admin.port };
+  const node = { id: 1, host: HOST, clientPort: target.port, peerPort: closedPort(), adminPort: closedPort(1) };
   writeFileSync(config, JSON.stringify({ cluster: 'shop', nodes: [node] }));
   const args = ['copy', '--config', config, '--from', `${HOST}:${from}`, '--json', ...flags];
   const { code, stdout, stderr } = await runCommandInProcess(args);
@@ -68,7 +68,7 @@ async function fillSource(source: ServedStore): Promise<void> {
 
 describe('raftkv copy', { tags: 'long' }, () => {
   it('copies every kind of item without changing the source', async () => {
-    const [source, target] = [await serveStore(), await serveStore()];
+    const [source, target] = [await serveNode(), await serveNode()];
     await fillSource(source);
     const before = [...source.replica.view.entries()].map(([key, { accessedAtSeconds }]) => [key, accessedAtSeconds]);
     const { code, result } = await copy(source.port, target);
@@ -88,7 +88,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
   it('copies only the prefix, in pages, and recognizes the items later without a prefix', {
     tags: 'long',
   }, async () => {
-    const [source, target] = [await serveStore(), await serveStore()];
+    const [source, target] = [await serveNode(), await serveNode()];
     const sets = Array.from({ length: 1_200 }, (_, i) => `ms a:${i} 1 T3000 q\r\nx`);
     await sendRequests(source, ...sets, 'ms a 1\r\nx', 'ms b:1 1\r\nx');
     expect((await copy(source.port, target, '--prefix', 'a:')).result).toMatchObject({ listed: 1_200, added: 1_200 });
@@ -102,15 +102,15 @@ describe('raftkv copy', { tags: 'long' }, () => {
       if (line.startsWith('mg a:1 ')) return 'VA 1 f0 t-1 c1\r\nx\r\n';
       return `${{ version: 'VERSION 1.6.21', stats: 'END', mn: 'MN' }[line] ?? 'EN'}\r\n`;
     });
-    expect((await copy(port, await serveStore(), '--prefix', 'a:')).result).toMatchObject({ listed: 1, added: 1 });
+    expect((await copy(port, await serveNode(), '--prefix', 'a:')).result).toMatchObject({ listed: 1, added: 1 });
   });
 
   it('needs access to the prefix only, in both clusters', async () => {
     const credentials = credentialsOf({ shop: { write: ['a b'] } });
     const replica = new FakeReplica();
-    await sendRequests(await serveStore({}, replica), `ms ${BINARY_KEY} 1 b\r\ny`, 'ms other 1\r\nx');
-    const source = await serveStore({}, replica, { credentials });
-    const target = await serveStore({}, undefined, { credentials });
+    await sendRequests(await serveNode({}, replica), `ms ${BINARY_KEY} 1 b\r\ny`, 'ms other 1\r\nx');
+    const source = await serveNode({}, replica, { credentials });
+    const target = await serveNode({}, undefined, { credentials });
     const authFile = join(folder, 'shop-login');
     writeFileSync(authFile, `shop:${passwordOf('shop')}\n`, { mode: 0o600 });
     vi.stubEnv('RAFTKV_AUTH_FILE', authFile);
@@ -121,14 +121,14 @@ describe('raftkv copy', { tags: 'long' }, () => {
   });
 
   it('skips the placeholder for a value that a client is computing', async () => {
-    const [source, target] = [await serveStore(), await serveStore()];
+    const [source, target] = [await serveNode(), await serveNode()];
     await sendRequests(source, 'mg pending N100 v', 'ms stale 0\r\n', 'md stale I', 'mg stale v');
     expect((await copy(source.port, target)).result).toMatchObject({ added: 1, gone: 1, complete: true });
     expect(await sendRequests(target, 'mg pending v')).toBe('EN\r\n');
   });
 
   it('neither stores its password on a source without authentication nor copies it from there', async () => {
-    const [source, target] = [await serveStore(), await serveStore()];
+    const [source, target] = [await serveNode(), await serveNode()];
     const authFile = join(folder, 'source-login');
     writeFileSync(authFile, 'ada:lovelace\n', { mode: 0o600 });
     const run = async () => (await copy(source.port, target, '--from-auth-file', authFile)).result;
@@ -142,7 +142,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
   });
 
   it('copies changes from the source, and keeps client writes on the target', async () => {
-    const [source, target] = [await serveStore(), await serveStore()];
+    const [source, target] = [await serveNode(), await serveNode()];
     await sendRequests(source, ...['a', 'b', 'c', 'd', 'e'].map((key) => `set ${key} 0 0 1\r\n1`));
     await sendRequests(target, 'set a 0 0 1\r\nT');
     expect((await copy(source.port, target)).result).toMatchObject({ added: 4, kept: 1 });
@@ -166,7 +166,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
   });
 
   it('rejects a source that is the target itself', async () => {
-    const target = await serveStore();
+    const target = await serveNode();
     await sendRequests(target, 'set a 0 0 1\r\n1');
     const { code, stderr } = await copy(target.port, target, '--overwrite');
     expect([code, stderr]).toEqual([2, `raftkv: ${HOST}:${target.port} belongs to cluster shop itself\n`]);
@@ -174,8 +174,8 @@ describe('raftkv copy', { tags: 'long' }, () => {
   });
 
   it('skips and reports oversized items, and fails', async () => {
-    const target = await serveStore({ itemBytesMax: 2000 }, new FakeReplica({ itemBytesMax: 2000 }));
-    const source = await serveStore();
+    const target = await serveNode({ itemBytesMax: 2000 }, new FakeReplica({ itemBytesMax: 2000 }));
+    const source = await serveNode();
     // key + value + 59 bytes: the first one fits exactly.
     for (const [key, bytes] of [
       ['a', 1940],
@@ -189,13 +189,13 @@ describe('raftkv copy', { tags: 'long' }, () => {
   });
 
   it('copies nothing if the target is too small, and stops if it fills up', async () => {
-    const source = await serveStore();
+    const source = await serveNode();
     await sendRequests(source, ...Array.from({ length: 100 }, (_, i) => `set ${i} 0 0 800\r\n${'x'.repeat(800)}`));
-    const small = await serveStore({}, new FakeReplica({ storeBytesMax: 50_000 }), { storeBytesMax: 50_000 });
+    const small = await serveNode({}, new FakeReplica({ storeBytesMax: 50_000 }), { storeBytesMax: 50_000 });
     const refused = await copy(source.port, small);
     expect([refused.code, refused.result]).toEqual([1, null]);
     expect(refused.stderr).toContain('nothing was copied');
-    const full = await serveStore({}, new FakeReplica({ storeBytesMax: 50_000 }));
+    const full = await serveNode({}, new FakeReplica({ storeBytesMax: 50_000 }));
     const stopped = await copy(source.port, full);
     expect([stopped.code, stopped.result]).toMatchObject([1, { listed: 100, complete: false }]);
     expect(stopped.result.added).toBeGreaterThan(40);
@@ -205,7 +205,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
   it.each(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR2'] as const)(
     'stops and prints its summary after %s',
     async (signal) => {
-      const [source, target] = [await serveStore(), await serveStore()];
+      const [source, target] = [await serveNode(), await serveNode()];
       await sendRequests(source, ...Array.from({ length: 3_000 }, (_, i) => `set ${i} 0 0 1\r\nx`));
       // A real signal would also reach the test runner.
       const others = process.listeners(signal);
@@ -219,7 +219,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
 
   it('logs in to a source that also admits anonymous clients', async () => {
     const credentials = credentialsOf({ ada: { read: [''] }, anonymous: {} });
-    const [source, target] = [await serveStore({}, undefined, { credentials }), await serveStore()];
+    const [source, target] = [await serveNode({}, undefined, { credentials }), await serveNode()];
     const file = join(folder, 'users');
     writeFileSync(file, `ada:${passwordOf('ada')}\n`, { mode: 0o600 });
     expect(await copy(source.port, target, '--from-auth-file', file)).toMatchObject({ code: 0, result: { listed: 0 } });
@@ -228,7 +228,7 @@ describe('raftkv copy', { tags: 'long' }, () => {
   it('logs in to the source', async () => {
     const password = 'lövelace';
     const credentials = createCredentials([{ user: 'ada', password: Buffer.from(password).toString('latin1') }]);
-    const [source, target] = [await serveStore({}, undefined, { credentials }), await serveStore()];
+    const [source, target] = [await serveNode({}, undefined, { credentials }), await serveNode()];
     const file = join(folder, 'users');
     writeFileSync(file, `ada:${password}\n`, { mode: 0o600 });
     expect(await copy(source.port, target, '--from-auth-file', file)).toMatchObject({ code: 0, result: { listed: 0 } });
@@ -258,7 +258,7 @@ describe('raftkv copy from other servers', () => {
       ];
       return `${items.join('')}${listed('gone', -1)}END\r\n`;
     });
-    const target = await serveStore();
+    const target = await serveNode();
     expect((await copy(source, target)).result).toMatchObject({ added: 1, gone: 2, unreadable: 1, leftOut: ['b c'] });
     expect(await sendRequests(target, 'mg a v f t')).toBe('VA 3 f7 t100\r\nabc\r\n');
   });
@@ -270,7 +270,7 @@ describe('raftkv copy from other servers', () => {
       if (line.includes(' b ')) return 'CLIENT_ERROR invalid flag\r\n';
       return line.startsWith('mg a ') ? 'VA 1 f0 t-1 c1\r\nx\r\n' : 'EN\r\n';
     });
-    const { code, result } = await copy(source, await serveStore());
+    const { code, result } = await copy(source, await serveNode());
     expect([code, result]).toMatchObject([1, { added: 1, unreadable: 1, leftOut: ['b c'] }]);
   });
 
@@ -280,7 +280,7 @@ describe('raftkv copy from other servers', () => {
       if (line.startsWith('mg due ')) return 'VA 1 f0 t0 c1\r\nx\r\n';
       return line.startsWith('lru') ? `${listed('due', nowSeconds())}END\r\n` : 'EN\r\n';
     });
-    const target = await serveStore();
+    const target = await serveNode();
     expect((await copy(source, target)).result).toMatchObject({ listed: 1, gone: 1, complete: true });
   });
 
@@ -294,7 +294,7 @@ describe('raftkv copy from other servers', () => {
       if (++reads > 2000) socket.destroy();
       return 'VA 1 f0 t-1 c1\r\nx\r\n';
     });
-    const target = await serveStore();
+    const target = await serveNode();
     const { code, result, stderr } = await copy(source, target);
     expect([code, result.complete]).toEqual([1, false]);
     expect(result.added).toBe(target.replica.machine.items);

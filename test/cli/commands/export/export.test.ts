@@ -153,14 +153,4 @@ describe('raftkv export', () => {
     const port = await serveScriptedNode(() => `${item('a', '1')}RS\r\n`.repeat(10));
     expect(await commandFor([port])('export')).toMatchObject({ code: 1, stderr: expect.stringContaining('NOT_DONE') });
   });
-
-  it('uses the remaining TTL with a node that does not report expiration times', async () => {
-    const port = await serveScriptedNode((line) =>
-      line.endsWith(' e') ? 'CLIENT_ERROR invalid flag\r\n' : `${item('a', '1', 't3600')}EN 1\r\n`,
-    );
-    const startMs = Date.now();
-    const expiresAtMs = Date.parse(JSON.parse((await commandFor([port])('export')).stdout).expiresAt) - 3_600_000;
-    expect(expiresAtMs).toBeGreaterThanOrEqual(startMs);
-    expect(expiresAtMs).toBeLessThan(Date.now() + 1000);
-  });
 });

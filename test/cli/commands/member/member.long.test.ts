@@ -557,7 +557,7 @@ describe('raftkv upgrade finish', () => {
     ],
     [
       { status: 404, body: { error: 'no /upgrade here', paths: ['/'] } },
-      { message: 'node 1 runs an older version that does not support /upgrade', remedy: 'Upgrade the node first.' },
+      { message: 'the node is too old for this command: no /upgrade here', remedy: expect.stringMatching(/^Upgrade/) },
     ],
   ])('reports why it was rejected', async (answer, reason) => {
     await cluster(() => answer);

@@ -66,7 +66,7 @@ describe('raftkv slowlog', () => {
       '',
       '1970-01-01 00:00:01  Node 1 stalled for 912 ms: the process was paused, swapped out or starved of CPU.',
       '',
-      'Warning: node 3 is not included: this command needs raftkv 0.3.0 or later on the node.',
+      'Warning: node 3 is not included: the node is too old for this command: unknown path /slowlog.',
       'Warning: node 4 is not included: connection lost.',
       'Warning: node 5 is not included: the server is node 5 of cluster other.',
       '',

@@ -23,6 +23,7 @@ export function viewAfter(
       seenBy: 2,
       voters: [1, 2, 3],
       learners: [],
+      joining: [],
     },
     ...{ leader: 1, term: 2, memberChange: '', upgrade: '', healthProblems: [], warnings: [], nodes },
     ...changes,
