@@ -100,7 +100,7 @@ describe('a backup', () => {
     const restore = raftkv('restore', '-', '--config', five.operatorFile, '--data-dir', `"${data}"`);
     const { stdout, stderr } = await promisify(execFile)('sh', ['-c', `${save} | gzip -1 | gunzip | ${restore}`]);
     expect(stderr).toMatch(/^Sent a backup up to entry \d+, from node \d, to standard output/);
-    expect(stdout).toMatch(/^Restored \d+ items/);
+    expect(stdout).toMatch(/^Restored [\d,]+ items/);
   });
 
   it('becomes a cluster of five nodes with equal contents', async () => {

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { RaftkvError } from '../../base/errors.ts';
+import { formatCountWithNoun } from '../../base/format.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
 import { withTlsFileError } from '../../config/tls-files.ts';
@@ -24,7 +25,7 @@ import { describeExtraHosts, updateExtraHosts } from '../certificates/extra-host
 import { requireOwnDirectory } from '../certificates/own-directory.ts';
 import { replaceFiles } from '../files/durable-files.ts';
 import { tlsSettingsFor } from '../files/new-config.ts';
-import { pluralize, print } from '../terminal/output.ts';
+import { print } from '../terminal/output.ts';
 
 /**
  * `raftkv certs`: creates a CA and certificates for each node, for operators and for clients.
@@ -70,7 +71,7 @@ async function renew(config: Config, directory: string, options: CertsOptions): 
   for (const [name, request] of certificateRequestsFor(config, extraHosts))
     pairs.push([name, await issueKeyPair(authority, request, validityPeriodOf(options))]);
   await replaceFiles(pairs.flatMap(([name, pair]) => keyPairFiles(directory, name, pair)));
-  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${pluralize(options.days, 'day')}.
+  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${formatCountWithNoun(options.days, 'day')}.
 ${describeExtraHosts(directory)}Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
 }
@@ -111,7 +112,7 @@ Then restart the nodes one at a time, because established connections are not ch
 }
 
 function summarizeCreated(directory: string, names: readonly string[], { days }: CertsOptions): string {
-  return `Created ${names.length} certificates in ${directory}, good for ${pluralize(days, 'day')} (the CA for ${CA_LIFETIME_FACTOR * days}).
+  return `Created ${names.length} certificates in ${directory}, good for ${formatCountWithNoun(days, 'day')} (the CA for ${CA_LIFETIME_FACTOR * days}).
 ${describeExtraHosts(directory)}Keep ca.key off the nodes: anyone who has it can issue more.`;
 }
 

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
+import { formatCountWithNoun } from '../../base/format.ts';
 import { printable, printableLines } from '../../base/printable.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -27,7 +28,6 @@ import {
   exitWhenOutputCloses,
   jsonText,
   keyText,
-  pluralize,
   print,
   printBytes,
   UsageError,
@@ -219,7 +219,7 @@ function describeAsText(report: VerifyReport): string {
   }
   for (const { index, term, items, byteLength } of snapshots) {
     lines.push(
-      `snapshot   ok: up to entry ${index} of term ${term}, ${pluralize(items ?? 0, 'item')}, ${byteLength} bytes`,
+      `snapshot   ok: up to entry ${index} of term ${term}, ${formatCountWithNoun(items ?? 0, 'item')}, ${byteLength} bytes`,
     );
   }
   if (log !== null) {
@@ -230,7 +230,7 @@ function describeAsText(report: VerifyReport): string {
         ? `; an incomplete last write of ${report.tornBytes} bytes, which the next start truncates`
         : '';
     lines.push(
-      `log        ok: ${range}, the last of term ${lastTerm}, in ${pluralize(report.segments, 'file')}${torn}`,
+      `log        ok: ${range}, the last of term ${lastTerm}, in ${formatCountWithNoun(report.segments, 'file')}${torn}`,
     );
   }
   const faults = findings.flatMap(({ fault }) => (fault === null ? [] : [fault]));

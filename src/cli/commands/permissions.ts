@@ -1,11 +1,11 @@
 import { didYouMean, RaftkvError } from '../../base/errors.ts';
-import { bytesText } from '../../base/format.ts';
+import { bytesText, formatCountWithNoun } from '../../base/format.ts';
 import { printable } from '../../base/printable.ts';
 import { readAuthFile } from '../../config/auth-file.ts';
 import { ANONYMOUS, readPermissionsFile } from '../../config/permissions-file.ts';
 import { Grants, NO_PERMISSIONS, type PrefixSet, type QuotaLimit } from '../../server/access/grants.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
-import { EXIT_OK, jsonText, keyText, pluralize, print, printError, UsageError } from '../terminal/output.ts';
+import { EXIT_OK, jsonText, keyText, print, printError, UsageError } from '../terminal/output.ts';
 
 /** `raftkv permissions check`: validates `authFile` and `permissionsFile` as a node would, without contacting one. */
 
@@ -57,7 +57,7 @@ export async function permissionsCheckCommand(
   const note = enforce ? '' : NOT_ENFORCED;
   const allQuotas = [...permissions.quotas].map(([prefix, limit]) => ({ prefix, ...limit }));
   if (user === undefined) {
-    const summary = `The files are valid, and have ${pluralize(names.length, 'user')}: ${names.join(', ')}.\n`;
+    const summary = `The files are valid, and have ${formatCountWithNoun(names.length, 'user')}: ${names.join(', ')}.\n`;
     print(
       options.json
         ? jsonText({ enforce, users: names, quotas: allQuotas })
@@ -104,7 +104,7 @@ function describeUser({ user, read, write, flush, admin, connectionsMax, key }: 
     `write:  ${describePrefixes(write)}`,
     `flush:  ${flush ? 'yes' : 'no'}`,
     `admin:  ${ADMIN_ACCESS[admin]}`,
-    connectionsMax === undefined ? '' : `limit:  ${pluralize(connectionsMax, 'connection')} per node\n`,
+    connectionsMax === undefined ? '' : `limit:  ${formatCountWithNoun(connectionsMax, 'connection')} per node\n`,
   ].join('\n');
 }
 

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
+import { formatCountWithNoun } from '../../base/format.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { bootstrapCluster } from '../../offline/bootstrap.ts';
@@ -16,7 +17,7 @@ import { findInterruptedRepairSegment } from '../../storage/segments/files.ts';
 import { bootstrapSettings } from '../files/bootstrap-settings.ts';
 import { describeOrigin, describeOtherCluster } from '../files/data-copies.ts';
 import { type CommonOptions, requireNode } from '../terminal/options.ts';
-import { pluralize, print, UsageError } from '../terminal/output.ts';
+import { print, UsageError } from '../terminal/output.ts';
 import { promptForLine } from '../terminal/prompt.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
@@ -149,7 +150,7 @@ async function recover(config: Config, id: number, source: string, disk: Disk): 
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);
   const kept = [...(source === directory ? [] : [source]), ...(aside === null ? [] : [aside])].join(' and ');
   print(
-    `Node ${id} now forms a new cluster with ${pluralize(items, 'item')}. Its old files are in ${kept}.\n${result.warning}${nextSteps(id, others)}`,
+    `Node ${id} now forms a new cluster with ${formatCountWithNoun(items, 'item')}. Its old files are in ${kept}.\n${result.warning}${nextSteps(id, others)}`,
   );
 }
 

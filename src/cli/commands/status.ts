@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
-import { bytesText } from '../../base/format.ts';
+import { bytesText, formatCountWithNoun } from '../../base/format.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
@@ -24,7 +24,7 @@ import { describeRequestIds } from '../admin/request-ids.ts';
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
 import { fitLine, fitTable } from '../terminal/fit.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, pluralize, print } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
 
 /**
  * `raftkv status`: shows the state that each node reports. It covers the nodes in `cluster.json`, plus any other
@@ -275,7 +275,7 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
   const lines = [
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
     leader === 0
-      ? `Cluster ${cluster} has no leader that a majority of its ${pluralize(voters.length, 'voter')} follows.`
+      ? `Cluster ${cluster} has no leader that a majority of its ${formatCountWithNoun(voters.length, 'voter')} follows.`
       : `Cluster ${cluster}: node ${leader} leads${rejected === '' ? '' : `, but ${rejected} are rejected`}.`,
     ...describeRequestIds(newestStatus(reports)?.requestIds),
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),

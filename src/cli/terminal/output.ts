@@ -118,11 +118,6 @@ export function jsonText(value: unknown): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** Formats a count with its noun, without digit grouping: `1 item`, `1000 items`. */
-export function pluralize(count: number, noun: string, plural = `${noun}s`): string {
-  return `${count} ${count === 1 ? noun : plural}`;
-}
-
 /** Decodes a stored key (latin1, one character per byte) as UTF-8. A key that is not valid UTF-8 is returned as is. */
 export function keyText(key: string): string {
   const bytes = Buffer.from(key, 'latin1');

@@ -1,9 +1,8 @@
 import { bytesOf, problemsOf } from '../../../archive/catalog.ts';
 import { describeRange } from '../../../archive/history.ts';
-import { bytesText } from '../../../base/format.ts';
+import { bytesText, formatCountWithNoun } from '../../../base/format.ts';
 import type { RestorableRange } from '../../../replay/history.ts';
 import type { ArchiveFolder } from '../../history/locate.ts';
-import { pluralize } from '../../terminal/output.ts';
 
 /** The description of an archive that `raftkv archive status` and `verify` share. It is also their JSON output. */
 export interface ArchiveReport {
@@ -51,7 +50,7 @@ export function formatReport(report: ArchiveReport): string {
     `  ${describeRange(range)}`,
   ]);
   const lines = [
-    `${folder}: ${pluralize(bases, 'base snapshot')} and ${pluralize(logFiles, 'log file')}, ${bytesText(bytes)}`,
+    `${folder}: ${formatCountWithNoun(bases, 'base snapshot')} and ${formatCountWithNoun(logFiles, 'log file')}, ${bytesText(bytes)}`,
     `Source: cluster id ${clusterId}. The ranges are those of this folder alone, without the live nodes.`,
     '',
     ...(ranges.length === 0 ? ['Nothing is restorable.'] : ['Restorable:', ...restorable]),

@@ -3,6 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Comparison } from '../../../archive/continuity.ts';
 import { commitIndexOf, NO_SURVEY, type Survey } from '../../../archive/source.ts';
 import { RaftkvError } from '../../../base/errors.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import type { Config } from '../../../config/schema.ts';
 import {
   type ArchiveFolder,
@@ -22,7 +23,7 @@ import {
   surveyCluster,
 } from '../../history/running-cluster.ts';
 import type { Command } from '../../terminal/command.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, pluralize, print, printError } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, print, printError } from '../../terminal/output.ts';
 import { formatReport, reportOf } from './report.ts';
 
 /** `raftkv archive status`: shows the restorable ranges, and checks that the archive keeps up with the cluster. */
@@ -95,5 +96,5 @@ function explainNotUpToDate(folder: ArchiveFolder, survey: Survey, comparison: C
   if (comparison.kind === 'diverged')
     return `The archive is out of date: ${comparison.error.message}. ${comparison.error.remedy}`;
   const behind = entriesBehind(folder.catalog, survey);
-  return behind > 0 ? `The archive is behind by ${pluralize(behind, 'entry', 'entries')}. ${remedy}` : '';
+  return behind > 0 ? `The archive is behind by ${formatCountWithNoun(behind, 'entry', 'entries')}. ${remedy}` : '';
 }

@@ -1,6 +1,7 @@
 import { type Catalog, wasPruned } from '../../../archive/catalog.ts';
 import { type ClusterDigest, type Verification, verifyByReplay } from '../../../archive/verify.ts';
 import { RaftkvError } from '../../../base/errors.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { fileDisk } from '../../../storage/disk/disk.ts';
 import { createMembersClient } from '../../admin/members-client.ts';
 import {
@@ -24,7 +25,7 @@ import {
 } from '../../history/running-cluster.ts';
 import { downloadRecent, type TemporaryArchive } from '../../history/temporary.ts';
 import type { Command } from '../../terminal/command.ts';
-import { EXIT_FAILURE, EXIT_OK, jsonText, pluralize, print } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
 import { formatReport, reportOf } from './report.ts';
 
@@ -117,9 +118,9 @@ async function replayAll(catalog: Catalog, comparison: Comparison, onProgress: (
 
 function* describeOutcome(verification: Verification, comparison: Comparison, behind: number): Generator<string> {
   const { matchingBases, matchesCluster, problems } = verification;
-  if (matchingBases > 0) yield `The replayed log matches ${pluralize(matchingBases, 'base snapshot')}.`;
+  if (matchingBases > 0) yield `The replayed log matches ${formatCountWithNoun(matchingBases, 'base snapshot')}.`;
   if (behind > 0)
-    yield `The archive is behind the running cluster by ${pluralize(behind, 'entry', 'entries')}, which it cannot restore.`;
+    yield `The archive is behind the running cluster by ${formatCountWithNoun(behind, 'entry', 'entries')}, which it cannot restore.`;
   switch (comparison.kind) {
     case 'skipped':
       yield `Not compared with the running cluster: ${comparison.reason}.`;

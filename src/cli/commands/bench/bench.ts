@@ -1,10 +1,11 @@
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { parseAddress } from '../../../client/arguments.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { verifyCluster } from '../../admin/cluster-check.ts';
 import { selectNodes } from '../../admin/members.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
-import { EXIT_FAILURE, EXIT_OK, pluralize, print, UsageError } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../../terminal/output.ts';
 import { terminalProgressLine } from '../../terminal/progress-line.ts';
 import { onFirstInterruption } from '../../terminal/signals.ts';
 import { createGenerator, formatAddress } from './generator.ts';
@@ -85,7 +86,7 @@ async function resolveServers({ node, server, ...options }: BenchOptions): Promi
 
 function describeSetup(servers: readonly ServerAccess[], seconds: number, options: BenchOptions): string {
   const { connections, pipeline, rate, keys, valueBytes } = options;
-  const load = rate === undefined ? `pipeline ${pipeline}` : `${pluralize(rate, 'request')} per second`;
-  const data = `${pluralize(keys, 'key')}, ${pluralize(valueBytes, 'byte')}`;
-  return `${servers.map(formatAddress).join(', ')}: ${pluralize(connections, 'connection')}, ${load}, ${data}, ${seconds.toFixed(1)} s`;
+  const load = rate === undefined ? `pipeline ${pipeline}` : `${formatCountWithNoun(rate, 'request')} per second`;
+  const data = `${formatCountWithNoun(keys, 'key')}, ${formatCountWithNoun(valueBytes, 'byte')}`;
+  return `${servers.map(formatAddress).join(', ')}: ${formatCountWithNoun(connections, 'connection')}, ${load}, ${data}, ${seconds.toFixed(1)} s`;
 }

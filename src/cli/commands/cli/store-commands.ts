@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue, RaftkvError } from '../../../base/errors.ts';
-import { bytesText } from '../../../base/format.ts';
+import { bytesText, formatCountWithNoun } from '../../../base/format.ts';
 import { KeyPattern } from '../../../base/key-pattern.ts';
 import type { Item, RaftkvClient, SetOptions, WriteOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
@@ -12,7 +12,6 @@ import {
   EXIT_FAILURE,
   formatTable,
   outputClosed,
-  pluralize,
   printHint,
   printWildcardHint,
   UsageError,
@@ -210,7 +209,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       }
       if (count === 0) explainEmptyListing(prefix, pattern);
       const isCutShort = signal.aborted || outputClosed.aborted;
-      return remarkResult(`${isCutShort ? 'stopped after ' : ''}${pluralize(count, 'item')}`, { count });
+      return remarkResult(`${isCutShort ? 'stopped after ' : ''}${formatCountWithNoun(count, 'item')}`, { count });
     },
   },
   locks: {
@@ -285,7 +284,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
         if (process.stdout.writableLength > WATCH_UNREAD_BYTES_MAX) throw fellBehindError();
         const { timeMs, command, key, status, valueBytes } = change;
         show({
-          text: `${new Date(timeMs).toISOString()}  ${command} ${formatChangeKey(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
+          text: `${new Date(timeMs).toISOString()}  ${command} ${formatChangeKey(key)}  ${status}, ${formatCountWithNoun(valueBytes, 'byte')}`,
           json: change,
         });
       }, signal);
@@ -459,7 +458,7 @@ function describeItem(label: string, key: string, item: Item | null): string {
   // When listing several items, quote a multiline value so that it cannot be mistaken for the next item.
   if (label !== '' && text.includes('\n')) text = quoteWordIfNeeded(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
-  const details = `${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
+  const details = `${formatCountWithNoun(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
   return [`${label}${text}`, details, describeLockItem(key, item)].filter((line) => line !== null).join('\n  ');
 }
 

@@ -1,7 +1,8 @@
 import type { Interface } from 'node:readline/promises';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { openLineEditor, setLine } from '../../terminal/line-editor.ts';
-import { pluralize, printError, UsageError } from '../../terminal/output.ts';
+import { printError, UsageError } from '../../terminal/output.ts';
 import type { PromptStreams } from '../../terminal/prompt.ts';
 import { historyFile, openHistory } from './history.ts';
 import { InputObserver } from './input-observer.ts';
@@ -195,7 +196,8 @@ export class TerminalInput implements AsyncIterable<ShellInput> {
     if (this.#answer !== null) this.#answer(null);
     else if (hasText) this.#terminal.output.write('^C\n');
     else if (this.#running === null) this.#terminal.output.write('^C\nPress Ctrl-D to exit.\n');
-    if (commands.length > 0) printError(`discarded ${pluralize(commands.length, 'command')} that had not started`);
+    if (commands.length > 0)
+      printError(`discarded ${formatCountWithNoun(commands.length, 'command')} that had not started`);
     this.#discarded = this.#discarded.concat(commands);
     if (this.#unfinished !== null) this.#discarded.push(this.#unfinished.text);
     this.#unfinished = null;

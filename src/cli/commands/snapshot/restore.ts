@@ -1,3 +1,4 @@
+import { formatCountWithNoun } from '../../../base/format.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { type BootstrapResult, bootstrapCluster } from '../../../offline/bootstrap.ts';
@@ -5,7 +6,7 @@ import { checkEmpty, replaceData, withLockedDirectory } from '../../../offline/d
 import { bootstrapSettings } from '../../files/bootstrap-settings.ts';
 import { type LoadedBackup, readBackup, staleNote } from '../../history/backup-file.ts';
 import { type CommonOptions, requireNode } from '../../terminal/options.ts';
-import { pluralize, print } from '../../terminal/output.ts';
+import { print } from '../../terminal/output.ts';
 
 /**
  * `raftkv snapshot restore`: creates a cluster with a new cluster id from a backup
@@ -33,7 +34,7 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
     others.length === 0
       ? 'Start the node.'
       : `Do not restore on the other nodes: each would become a separate cluster.\nStart all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} replicates the data to them and promotes them to voters.`;
-  const what = `${pluralize(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
+  const what = `${formatCountWithNoun(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
     `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
   );

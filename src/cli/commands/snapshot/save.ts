@@ -30,7 +30,7 @@ import { warnOfPendingFlush } from '../../history/replay-access.ts';
 import { type PastState, readStateAt } from '../../history/state-at.ts';
 import { createTemporaryDirectory } from '../../history/temporary.ts';
 import { Command } from '../../terminal/command.ts';
-import { pluralize, print, printError, UsageError } from '../../terminal/output.ts';
+import { print, printError, UsageError } from '../../terminal/output.ts';
 import { neverBlockOn } from '../../terminal/standard-streams.ts';
 
 /**
@@ -84,7 +84,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
     return { node, ...backup };
   });
   print(
-    `Saved ${pluralize(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
+    `Saved ${formatCountWithNoun(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
   );
 }
 

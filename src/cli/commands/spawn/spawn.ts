@@ -3,6 +3,7 @@ import { styleText } from 'node:util';
 import { findListenAddresses } from '../../../base/addresses.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { RaftkvError } from '../../../base/errors.ts';
+import { formatCountWithNoun } from '../../../base/format.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { packageFile } from '../../../base/package.ts';
 import { requireProtectedPorts } from '../../../config/exposure.ts';
@@ -16,7 +17,7 @@ import type { SystemInfo } from '../../../storage/lock/system.ts';
 import { createLocalCluster, ignoreInGit } from '../../files/new-config.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../../terminal/options.ts';
-import { EXIT_FAILURE, EXIT_OK, pluralize } from '../../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK } from '../../terminal/output.ts';
 import { installSignalHandlers } from '../../terminal/signals.ts';
 import { exitAfterOutput, neverBlockOn } from '../../terminal/standard-streams.ts';
 import { withRunnableCommands } from '../../terminal/suggested-commands.ts';
@@ -69,7 +70,7 @@ export async function spawnCommand(given: CommonOptions, isDefault: boolean): Pr
   await ignoreInGit(config.dataDir);
   if (config.archive?.dir !== undefined) await ignoreInGit(config.archive.dir);
 
-  if (onTerminal) write(`Starting ${pluralize(config.nodes.length, 'node')}...\n`);
+  if (onTerminal) write(`Starting ${formatCountWithNoun(config.nodes.length, 'node')}...\n`);
   let stopping = false;
   const spawner = startSpawner({
     config,

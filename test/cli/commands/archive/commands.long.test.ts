@@ -78,7 +78,7 @@ describe('raftkv archive status and verify', () => {
     await stop();
     await set('a', '2');
     const behind = await cluster.command('archive', 'status', '--archive', directory);
-    expect(behind).toMatchObject({ code: 1, stdout: expect.stringMatching(/The archive is behind by \d+ entr/) });
+    expect(behind).toMatchObject({ code: 1, stdout: expect.stringMatching(/The archive is behind by [\d,]+ entr/) });
   });
 
   it("compare the replayed archive with its bases and with the cluster's digest", async () => {
