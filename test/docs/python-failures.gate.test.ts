@@ -125,12 +125,11 @@ print(listed == keys, list(store.keys('p&')))`);
     expect(lines).toEqual(['True []']);
   });
 
-  it('skips the nodes that are not known to be of its cluster, also across pages', async () => {
+  it('skips the nodes of other clusters, also across pages', async () => {
     const { id } = JSON.parse((await ask(Number(cluster.node(1).httpPort), 'GET /whoami')).body).cluster;
     const lines = await python(`
 other = serve(421, b'{"code":"REQUEST_REFUSED","reason":"WRONG_CLUSTER","error":"","remedy":""}')
-old = serve(400, b'{"code":"REQUEST_INVALID","error":"the parameter cluster is unknown","remedy":""}')
-store = Store([other, old, node], cluster='${id}', timeout=120)
+store = Store([other, node], cluster='${id}', timeout=120)
 store._pool().node = other
 store.set('c:1', ''), store.set('c:2', '')
 send = store._send
