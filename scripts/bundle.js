@@ -64,6 +64,8 @@ const options = {
   splitting: true,
   // Peer dependencies are provided by the application.
   external: Object.keys(peerDependencies),
+  // Its CommonJS build hides its `require` calls from bundlers.
+  alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
   platform: 'node',
   format: 'esm',
   target: 'node20.19',

@@ -75,7 +75,7 @@ const MAY_WRITE_FILES = {
 /** The entry points of a node process. */
 const NODE_ENTRIES = ['cli/node-program.ts'];
 /** Every package listed here slows down a node's startup. Import others lazily, where they are needed. */
-const NODE_PACKAGES = ['commander', 'pino', 'zod/mini'];
+const NODE_PACKAGES = ['@exodus/bytes/encoding-lite.js', 'commander', 'jsonc-parser', 'pino', 'zod/mini'];
 /** `import` of these takes much longer than `process.getBuiltinModule`, see server/admin/admin-port.ts. */
 const SLOW_IMPORTS = ['node:http'];
 

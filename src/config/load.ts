@@ -5,7 +5,7 @@ import { closestMatch, previewValue, RaftkvError } from '../base/errors.ts';
 import { describeFileError, systemErrorCode, unreadableFileRemedy } from '../base/file-errors.ts';
 import { normalizePath, unquote } from '../base/user-input.ts';
 import type { ClusterConfig } from './cluster-config.ts';
-import { isRecord, locateValues, parseJson } from './json.ts';
+import { isRecord, type ParsedJson, parseJson } from './json.ts';
 import { isMisspelling } from './misspelling.ts';
 import {
   crossFieldProblems,
@@ -58,12 +58,12 @@ export interface LoadedConfig {
 /** @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID */
 export function loadConfig({ file, environment, flags = {} }: LoadOptions): LoadedConfig {
   const path = resolve(file);
-  const text = readConfigFile(path, file);
-  const raw = parseJson(text, file);
+  const json = parseJson(readConfigFile(path, file), file);
+  const raw = json.value;
   // `$schema` is only for editors, and is not a setting.
   if (isRecord(raw)) delete raw['$schema'];
   const fromEnvironment = readEnvironment(environment);
-  const mistakes = [...duplicateProblems(text), ...fromEnvironment.problems];
+  const mistakes = [...duplicateProblems(json), ...fromEnvironment.problems];
   if (mistakes.length > 0) throw invalidConfigError(file, mistakes, new Map());
   const overridden = overrideWarnings(raw, fromEnvironment.settings, file);
   /** For each overridden field, the environment variable or flag that set it. */
@@ -99,8 +99,7 @@ function overrideWarnings(raw: unknown, settings: readonly EnvironmentSetting[],
 }
 
 /** `JSON.parse` keeps the last value, although whoever edits the file may only see the first. */
-function duplicateProblems(text: string): Problem[] {
-  const { duplicates, lineOf } = locateValues(text);
+function duplicateProblems({ duplicates, lineOf }: ParsedJson): Problem[] {
   const pathsByField = new Map(duplicates.map((path) => [formatPath(path), path]));
   pathsByField.delete('$schema');
   return [...pathsByField.values()].map((path) => ({

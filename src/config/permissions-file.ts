@@ -4,7 +4,7 @@ import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts'
 import { printable } from '../base/printable.ts';
 import { unquote } from '../base/user-input.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import { isRecord, locateValues, parseJson } from './json.ts';
+import { isRecord, parseJson } from './json.ts';
 import { formatPath, listProblems, type Problem, validateAgainstSchema } from './problems.ts';
 import type { Config } from './schema.ts';
 import { readTextFile } from './text-files.ts';
@@ -114,14 +114,13 @@ export function readPermissionsFile(
   { tls, limits }: Pick<Config, 'tls' | 'limits'>,
 ): PermissionsFile {
   const text = readText(path);
-  const raw = parseJson(text, `the permissionsFile ${path}`);
+  const { value: raw, lineOf, duplicates } = parseJson(text, `the permissionsFile ${path}`);
   // `$schema` is only for editors.
   if (typeof raw === 'object' && raw !== null) Reflect.deleteProperty(raw, '$schema');
   if (countMisplacedValues(raw) > MISPLACED_VALUES_MAX) {
     const message = `the permissionsFile ${path} has more than ${MISPLACED_VALUES_MAX} values of the wrong type`;
     throw new RaftkvError('CONFIG_INVALID', message, 'Each user must be an object, and each key prefix a string.');
   }
-  const { lineOf, duplicates } = locateValues(text);
   const throwIfAny = (problems: readonly Problem[]) => {
     if (problems.length === 0) return;
     const describe = ({ path: field, message }: Problem) =>

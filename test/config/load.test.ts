@@ -344,11 +344,10 @@ describe('errors are reported with their field path', () => {
     expect(problems(content).at(-1)).toBe('… and 40 more');
   });
 
-  it('even for an extremely deeply nested value', () => {
+  it('or with the position of an extremely deeply nested value', () => {
     const file = join(folder, 'deep.json');
     writeFileSync(file, `{"cluster":${'['.repeat(100_000)}${']'.repeat(100_000)}}`);
-    // Node.js 26 can serialize such a value as JSON, so the message shows its start.
-    expect(() => loadConfig({ file, environment: {} })).toThrow(/cluster: must be .*, not (object|\[+…)\n/);
+    expect(() => loadConfig({ file, environment: {} })).toThrow('line 1, column 76: nested more than 64 deep');
   });
 
   it('under the name of the variable or flag that set it', () => {
@@ -378,7 +377,7 @@ describe('an unusable config file', () => {
 
   it('fails with CONFIG_INVALID, line and column if it is not valid JSON', () => {
     expect(failure('{\n  "cluster": "demo",\n  }').message).toMatch(
-      /is not valid JSON: line 3, column 3: expected a name in double quotes, found "}"$/,
+      /is not valid JSON: line 3, column 3: expected a name in double quotes$/,
     );
   });
 });

@@ -15,6 +15,8 @@ export async function bundleSimulator(project: string, folder: string): Promise<
     entryPoints: [join(project, 'test/sim/worker.ts')],
     outfile,
     bundle: true,
+    // Its CommonJS build hides its `require` calls from bundlers.
+    alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     platform: 'node',
     format: 'esm',
     target: 'node20',

@@ -27,6 +27,8 @@ export async function bundleRelease(name: string, entry: string, outfile: string
     nodePaths: [join(root, 'node_modules')],
     outfile,
     bundle: true,
+    // Its CommonJS build hides its `require` calls from bundlers.
+    alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     platform: 'node',
     target: 'node20',
     define: { RAFTKV_VERSION: '"0.0.0"' },

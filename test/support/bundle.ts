@@ -9,6 +9,8 @@ export async function bundleProgram(entryPoint: string, outfile: string): Promis
     entryPoints: [entryPoint],
     outfile,
     bundle: true,
+    // Its CommonJS build hides its `require` calls from bundlers.
+    alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     platform: 'node',
     format: 'esm',
     target: 'node20.19',

@@ -69,7 +69,7 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
   const hosts = config.nodes.map(({ host }) => host);
   const { id, archiver } = readManifest(join(path, MANIFEST_FILE));
   const manifest = { id, archiver: spellingIn(hosts, archiver) };
-  const settings = z.looseObject({}).parse(parseJson(readTextFile(configFile), file));
+  const settings = z.looseObject({}).parse(parseJson(readTextFile(configFile), file).value);
   const { tls } = config;
   if (tls === undefined) throw layoutError(file, 'tls', tlsSettingsFor(CERTS_DIRECTORY));
   const paths = { dataDir: UNIT_DATA_DIR, authFile: USERS_FILE, permissionsFile: PERMISSIONS_FILE };
@@ -127,7 +127,7 @@ function readManifest(file: string): OperatorDirectory['manifest'] {
     const remedy = 'Run this command in the directory that `raftkv init --production` created.';
     throw new RaftkvError('CONFIG_NOT_FOUND', `${file} does not exist`, remedy);
   }
-  const parsed = manifestSchema.safeParse(parseJson(readTextFile(file), file));
+  const parsed = manifestSchema.safeParse(parseJson(readTextFile(file), file).value);
   if (parsed.success) return parsed.data;
   const remedy = 'Correct the file. Each machine has the id in /etc/raftkv/bundle-id.';
   throw new RaftkvError('CONFIG_INVALID', `${file} must have an id, and a host name as archiver`, remedy);
