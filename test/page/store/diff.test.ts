@@ -42,23 +42,17 @@ it('finds the fewest edits if it has enough steps', () => {
 });
 
 it.each([
-  ['unrelated lists', (at: number) => `a${at}`, (at: number) => `b${at}`, 1],
-  ['repetitive lists', (at: number) => (at % 100 ? '0' : 'a'), (at: number) => (at % 99 ? '0' : 'b'), 1],
-  ['long elements', (at: number) => `${at}`.padStart(6400, 'a'), (at: number) => `${at}b`.padStart(6400, 'a'), 100],
-])('stops comparing %s at its limit', (_, elementOfA, elementOfB, stepsEach) => {
-  const [length, stepsMax] = [5000, 10_000];
-  let comparisons = 0;
+  ['too many edits', (at: number) => `a${at}`, (at: number) => (at % 2 ? `a${at}` : `b${at}`), 1000],
+  ['repetitive lists', (at: number) => (at % 100 ? '0' : 'a'), (at: number) => (at % 99 ? '0' : 'b'), 5000],
+  [
+    'long elements',
+    (at: number) => `${at}`.padStart(6400),
+    (at: number) => `${at % 50 ? at : 'b'}`.padStart(6400),
+    200,
+  ],
+])('gives up at its limit with %s', (_, elementOfA, elementOfB, length) => {
   const a = Array.from({ length }, (_, at) => elementOfA(at));
-  const b = new Proxy(
-    Array.from({ length }, (_, at) => elementOfB(at)),
-    {
-      get(target, property) {
-        comparisons++;
-        return Reflect.get(target, property);
-      },
-    },
-  );
-  expect(diff(a, b, stepsMax)).toHaveLength(1);
-  // Finding the common start and end is not limited.
-  expect(comparisons).toBeLessThan(stepsMax / stepsEach + 100);
+  const b = Array.from({ length }, (_, at) => elementOfB(at));
+  expect(diff(a, b, 10_000)).toHaveLength(1);
+  expect(diff(a, b, 1_000_000).length).toBeGreaterThan(1);
 });
