@@ -23,7 +23,8 @@ const BASE64_LINE_PATTERN = /.{1,64}/g;
  * @throws Error whose message refers to the file as "it", for the caller to prefix with the path
  */
 export function readPem(path: string, wanted: 'certificates' | 'key' = 'certificates'): string {
-  const text = readTextFile(path, 'latin1');
+  // Comments may be in any encoding, and a binary certificate gets its own message below.
+  const text = readTextFile(path, { allowsInvalidBytes: true, allowsNul: true });
   if (PEM_BLOCK_FRAGMENT_PATTERN.test(text.replaceAll(PEM_BLOCK_PATTERN, '')))
     throw new Error('it contains an incomplete PEM block');
   const all = [...text.matchAll(PEM_BLOCK_PATTERN)];

@@ -82,8 +82,8 @@ describe('the auth file', () => {
     ['ada:topsecret\n:topsecret\n', /line 2 has no user/],
     ['topsecret:\n', /line 1 has no password/],
     ['ada lovelace:topsecret\n', /line 1 has a space before the colon/],
-    ['ada:top\0secret\n', /cannot be read: it contains NUL/],
-    [Buffer.from('ada:topsecret\nbob:töpsecret\n', 'latin1'), /line 2 is not UTF-8; save it as UTF-8/],
+    ['ada:top\0secret\n', /cannot be read: line 1 is not UTF-8 text/],
+    [Buffer.from('ada:topsecret\nbob:töpsecret\n', 'latin1'), /line 2 is not UTF-8 text/],
   ])('rejects %j with the line number, without quoting the line', (content, message) => {
     expect(rejectionMessage(content)).toMatch(message);
     expect(rejectionMessage(content)).not.toMatch(/secret|ada|bob/);

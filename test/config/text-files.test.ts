@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { describeFileError } from '../../src/base/file-errors.ts';
+import type { DecodingOptions } from '../../src/config/text-decoding.ts';
 import { readTextFile } from '../../src/config/text-files.ts';
 import { platformHas } from '../support/platform.ts';
 
@@ -16,9 +17,9 @@ const TEXT = 'schlüssel: 🔑\r\n日本\n';
 const utf16 = Buffer.from(TEXT, 'utf16le');
 const bigEndian = Buffer.from(utf16).swap16();
 
-function read(bytes: string | Buffer, unmarked?: 'latin1'): string {
+function read(bytes: string | Buffer, options?: DecodingOptions): string {
   writeFileSync(file, bytes);
-  return readTextFile(file, unmarked);
+  return readTextFile(file, options);
 }
 
 /** Returns the error message that a caller would show for the file. */
@@ -29,6 +30,9 @@ function refusal(bytes: Buffer): string {
     return describeFileError(error, file);
   }
 }
+
+const notText = (line: number) =>
+  `line ${line} is not UTF-8 text, or UTF-16 with a byte order mark; save it as uncompressed UTF-8`;
 
 describe('a text file', () => {
   it.each<[how: string, bytes: string | Buffer]>([
@@ -42,21 +46,12 @@ describe('a text file', () => {
 
   it('may be a concatenation of files with byte-order marks', () => {
     expect(read('\uFEFFone\n\uFEFFtwo\n')).toBe('one\ntwo\n');
-    expect(read('\uFEFFone\n\uFEFFtwo\n', 'latin1')).toBe('one\ntwo\n');
   });
 
   it.each<[how: string, bytes: Buffer, message: string]>([
-    ['in Latin-1', Buffer.from('one\ntwö\n', 'latin1'), 'line 2 is not UTF-8; save it as UTF-8'],
-    [
-      'in UTF-16 without a mark',
-      Buffer.from('one\n', 'utf16le'),
-      'it contains NUL characters, so it may be UTF-16 without a byte-order mark; save it as UTF-8',
-    ],
-    [
-      'that ends within a letter of UTF-16',
-      Buffer.concat([Buffer.of(0xff, 0xfe), utf16.subarray(0, 5)]),
-      'it has a UTF-16 byte-order mark but is not valid UTF-16; save it as UTF-8',
-    ],
+    ['in Latin-1', Buffer.from('one\ntwö\n', 'latin1'), notText(2)],
+    ['in UTF-16 without a mark', Buffer.from('one\n', 'utf16le'), notText(1)],
+    ['that ends within a letter of UTF-16', Buffer.concat([Buffer.of(0xff, 0xfe), utf16.subarray(0, 5)]), notText(1)],
     [
       'of more than a MiB',
       Buffer.alloc(1024 * 1024 + 1, 'x'),
@@ -67,8 +62,8 @@ describe('a text file', () => {
   });
 
   it('may have comments in any encoding if the format is otherwise ASCII', () => {
-    expect(read(Buffer.from('schlüssel\n', 'latin1'), 'latin1')).toBe('schlüssel\n');
-    expect(read(Buffer.concat([Buffer.of(0xff, 0xfe), utf16]), 'latin1')).toBe(TEXT);
+    expect(read(Buffer.from('schlüssel\n', 'latin1'), { allowsInvalidBytes: true })).toBe('schl\ufffdssel\n');
+    expect(read(Buffer.concat([Buffer.of(0xff, 0xfe), utf16]), { allowsInvalidBytes: true })).toBe(TEXT);
   });
 
   it.runIf(platformHas('FIFOs'))('may be a pipe, but not an endless device', async () => {

@@ -1,5 +1,5 @@
-import { isUtf8 } from 'node:buffer';
 import { ITEM_TEXT_BYTES_MAX } from '../../../config/bounded-input.ts';
+import { decodeStream, NotTextError } from '../../../config/text-decoding.ts';
 import { UsageError } from '../../terminal/output.ts';
 import { commandTooLargeError } from './input-limits.ts';
 import { nextQuoteState, type QuoteState } from './quoting.ts';
@@ -12,42 +12,49 @@ export interface ScriptCommand {
   readonly error?: Error | undefined;
 }
 
-/** In UTF-16, the first two bytes are a byte-order mark, or an ASCII character and a zero. */
-const UTF16_START = /^(\xff\xfe|\xfe\xff|[^\n]?\0)/;
-const UTF8_BYTE_ORDER_MARK = '\xef\xbb\xbf';
+/** A value may contain NUL, but a command's name does only in text that was decoded wrongly. */
+const NUL_IN_NAME = /^\S*\0/;
 /** Enough of a command that cannot run to tell whether it starts or ends a transaction. */
-const COMMAND_START_BYTES = 256;
+const COMMAND_START_CHARACTERS = 256;
 
 /**
  * Yields one command per line, joining lines while a quote is unclosed. Splits only at line feeds: node:readline would
- * also split at characters that a value may contain.
- * @throws UsageError if the input is UTF-16
+ * also split at characters that a value may contain. A command with an error is the last one.
  */
 export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<ScriptCommand> {
   const scanner = new CommandScanner();
-  /** The start of the current command, in latin1. */
+  /** The start of the current command. */
   let pending = '';
+  let pendingBytes = 0;
   let firstLineNumber = 1;
-  for await (const chunk of readChunks(input)) {
-    for (let start = 0; start < chunk.length; ) {
-      const end = scanner.findEnd(chunk, start);
-      pending += chunk.slice(start, end ?? chunk.length);
-      // The command may never end, so the rest of the script cannot be found.
-      if (pending.length > ITEM_TEXT_BYTES_MAX)
-        return yield { text: pending.slice(0, COMMAND_START_BYTES), error: commandTooLargeError(firstLineNumber) };
-      if (end === null) break;
-      yield decodeCommand(pending, firstLineNumber);
-      pending = '';
-      firstLineNumber = scanner.lineNumber;
-      start = end + 1;
+  const refused = (error: Error) => ({ text: pending.slice(0, COMMAND_START_CHARACTERS), error });
+  try {
+    for await (const chunk of withFinalLineFeed(decodeStream(input, { allowsNul: true }))) {
+      for (let start = 0; start < chunk.length; ) {
+        const end = scanner.findEnd(chunk, start);
+        const part = chunk.slice(start, end ?? chunk.length);
+        pending += part;
+        pendingBytes += Buffer.byteLength(part);
+        // The command may never end, so the rest of the script cannot be found.
+        if (pendingBytes > ITEM_TEXT_BYTES_MAX) return yield refused(commandTooLargeError(firstLineNumber));
+        if (end === null) break;
+        if (NUL_IN_NAME.test(pending)) throw new NotTextError(firstLineNumber);
+        yield { text: pending.replace(/\r(?=\n|$)/g, '') };
+        pending = '';
+        pendingBytes = 0;
+        firstLineNumber = scanner.lineNumber;
+        start = end + 1;
+      }
     }
+  } catch (error) {
+    if (!(error instanceof NotTextError)) throw error;
+    return yield refused(new UsageError(`nothing from line ${firstLineNumber} on was run: ${error.message}`));
   }
-  if (pending === '') return;
-  const error = new UsageError(`a quote is not closed, so nothing from line ${firstLineNumber} on was run`);
-  yield { text: pending.slice(0, COMMAND_START_BYTES), error };
+  if (pending !== '')
+    yield refused(new UsageError(`a quote is not closed, so nothing from line ${firstLineNumber} on was run`));
 }
 
-/** Finds the line feeds that end commands, and looks at each byte once. */
+/** Finds the line feeds that end commands, and looks at each character once. */
 class CommandScanner {
   lineNumber = 1;
   #state: QuoteState = 'space';
@@ -70,45 +77,11 @@ class CommandScanner {
   }
 }
 
-function decodeCommand(latin1: string, firstLineNumber: number): ScriptCommand {
-  const bytes = Buffer.from(latin1, 'latin1');
-  const text = bytes.toString().replace(/\r(?=\n|$)/g, '');
-  if (isUtf8(bytes)) return { text };
-  let lineNumber = firstLineNumber;
-  for (let start = 0; ; lineNumber++) {
-    const end = latin1.indexOf('\n', start);
-    if (end === -1 || !isUtf8(bytes.subarray(start, end))) return { text, error: encodingError(lineNumber) };
-    start = end + 1;
-  }
-}
-
-function encodingError(lineNumber: number): UsageError {
-  const remedy = 'convert the input, as with `iconv -f LATIN1 -t UTF-8`, or pass a binary value with --file';
-  return new UsageError(`line ${lineNumber} is not valid UTF-8, and was not run; ${remedy}`);
-}
-
-/** Yields latin1 strings (one character per byte), without a byte-order mark, and with a line feed at the end. */
-async function* readChunks(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
-  /** Null once the encoding has been checked. */
-  let head: string | null = '';
+async function* withFinalLineFeed(chunks: AsyncIterable<string>): AsyncGenerator<string> {
   let endsWithLineFeed = true;
-  for await (const chunk of input) {
-    if (chunk.length === 0) continue;
-    const text: string = (head ?? '') + chunk.toString('latin1');
-    endsWithLineFeed = text.endsWith('\n');
-    if (head === null) {
-      yield text;
-      continue;
-    }
-    head = text.length < UTF8_BYTE_ORDER_MARK.length && !endsWithLineFeed ? text : null;
-    if (head === null) yield checkEncoding(text);
+  for await (const chunk of chunks) {
+    if (chunk !== '') endsWithLineFeed = chunk.endsWith('\n');
+    yield chunk;
   }
-  if (!endsWithLineFeed) yield `${checkEncoding(head ?? '')}\n`;
-}
-
-/** Returns the start of the input without a byte-order mark. */
-function checkEncoding(start: string): string {
-  if (UTF16_START.test(start))
-    throw new UsageError('line 1 is UTF-16, so nothing was run; convert the input with `iconv -f UTF-16 -t UTF-8`');
-  return start.startsWith(UTF8_BYTE_ORDER_MARK) ? start.slice(UTF8_BYTE_ORDER_MARK.length) : start;
+  if (!endsWithLineFeed) yield '\n';
 }

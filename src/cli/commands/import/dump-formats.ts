@@ -1,11 +1,8 @@
-import { isUtf8 } from 'node:buffer';
 import { previewValue, RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
-import { readStreamUpTo } from '../../../config/bounded-input.ts';
 import { isRecord } from '../../../config/json.ts';
 import { type Fields, FLAGS_MAX, type PortableItem, parseItem } from '../../files/export-format.ts';
 import { keyText } from '../../terminal/output.ts';
-import { toUtf8 } from './input-lines.ts';
 import { describeKeys } from './warnings.ts';
 
 /**
@@ -40,7 +37,7 @@ const DUMP_BYTES_MAX = 256 * 1024 * 1024;
 const UNCHANGED_REMEDY = 'Check that the command that wrote the dump succeeded, and import its output unchanged.';
 
 /** @throws RaftkvError IMPORT_INVALID */
-export async function readDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<Dump> {
+export async function readDump(input: AsyncIterable<string>, format: DumpFormat): Promise<Dump> {
   const convert = { consul: convertConsul, etcd: convertEtcd }[format];
   const dump = convert(await readDocument(input));
   if (dump !== null) return dump;
@@ -53,14 +50,17 @@ export function skipItemsRemedy(format: DumpFormat, numbers: readonly number[]):
   return `Correct these items, or skip them by piping the dump through \`jq 'del(${path})'\`.`;
 }
 
-async function readDocument(input: AsyncIterable<Buffer>): Promise<unknown> {
-  const bytes = await readStreamUpTo(toUtf8(input), DUMP_BYTES_MAX);
-  if (bytes === null)
-    throw dumpError(`is larger than ${bytesText(DUMP_BYTES_MAX)}`, 'Dump and import one key prefix at a time.');
-  if (!isUtf8(bytes)) throw dumpError('is not valid UTF-8', 'Save it as UTF-8.');
+async function readDocument(input: AsyncIterable<string>): Promise<unknown> {
+  let text = '';
+  let bytes = 0;
+  for await (const chunk of input) {
+    text += chunk;
+    bytes += Buffer.byteLength(chunk);
+    if (bytes > DUMP_BYTES_MAX)
+      throw dumpError(`is larger than ${bytesText(DUMP_BYTES_MAX)}`, 'Dump and import one key prefix at a time.');
+  }
   try {
-    // Trimming removes a byte-order mark.
-    return JSON.parse(bytes.toString().trim());
+    return JSON.parse(text.trim());
   } catch (error) {
     throw dumpError(`is not one complete JSON document (${String(error).replace(/\s+/g, ' ')})`, UNCHANGED_REMEDY);
   }

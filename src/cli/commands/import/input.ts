@@ -1,6 +1,7 @@
 import { RaftkvError } from '../../../base/errors.ts';
 import { countText, formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
+import { decodeStream, NotTextError } from '../../../config/text-decoding.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
 import {
   expirySeconds,
@@ -79,8 +80,18 @@ export class ImportInput {
   load(input: AsyncIterable<Buffer>, onProgress: () => void): Promise<void> {
     const { format } = this.#options;
     return explainForeignInput(input, format, async (chunks) => {
-      if (format === 'jsonl') await this.#loadLines(chunks, onProgress);
-      else await this.#loadDump(chunks, format);
+      try {
+        if (format === 'jsonl') await this.#loadLines(decodeStream(chunks), onProgress);
+        else await this.#loadDump(decodeStream(chunks), format);
+      } catch (error) {
+        if (!(error instanceof NotTextError)) throw error;
+        const message = `cannot read ${this.#options.name}: ${error.message}`;
+        throw new RaftkvError(
+          'IMPORT_INVALID',
+          message,
+          'Nothing was imported. Convert the input, and run the import again.',
+        );
+      }
       this.#consulLines.rejectIfDetected(this.#options.name);
       this.#checkDuplicates();
       if (this.#invalidNumbers.length > 0) throw this.#invalidInputError();
@@ -100,13 +111,13 @@ export class ImportInput {
     this.#sorter.clear();
   }
 
-  async #loadDump(input: AsyncIterable<Buffer>, format: DumpFormat): Promise<void> {
+  async #loadDump(input: AsyncIterable<string>, format: DumpFormat): Promise<void> {
     const { items, warnings } = await readDump(input, format);
     this.warnings.add(warnings);
     for (const { number, key, parse } of items) this.#addItem(number, parse, () => key);
   }
 
-  async #loadLines(input: AsyncIterable<Buffer>, onProgress: () => void): Promise<void> {
+  async #loadLines(input: AsyncIterable<string>, onProgress: () => void): Promise<void> {
     const lineBytesMax = this.#options.itemBytesMax * JSON_BYTES_PER_BYTE_MAX + LINE_EXTRA_BYTES;
     for await (const lines of readLines(input, lineBytesMax)) {
       for (const { number, text, problem } of lines) {

@@ -143,22 +143,37 @@ describe('a piped script', () => {
     expect((await run('cli', 'keys')).stdout).toBe('after\npaid:7\n');
   });
 
-  it('runs no line that is not UTF-8, nor the rest of its transaction', async () => {
+  it('stops at a line that is not UTF-8, and does not commit its transaction', async () => {
     const { run } = await serveCluster();
-    pipe(Buffer.from('set a 1\nset name:Müller 1\nbegin\nset b "x\nMöller"\nset c 1\ncommit\n', 'latin1'));
-    const stderr = expect.stringMatching(/line 2 is not valid UTF-8[\s\S]*line 5 is not valid UTF-8/);
+    pipe(Buffer.from('set a 1\nbegin\nset b 1\nset c "x\nMöller"\ncommit\nset d 1\n', 'latin1'));
+    const stderr = expect.stringContaining('nothing from line 4 on was run: line 5 is not UTF-8');
     expect(await run('cli')).toMatchObject({ code: 2, stderr });
     expect((await run('cli', 'keys')).stdout).toBe('a\n');
   });
 
   it.each([
-    ['little-endian', Buffer.from('\ufeffset a 1\n', 'utf16le')],
-    ['big-endian', Buffer.from('\ufeffset a 1\n', 'utf16le').swap16()],
-    ['unmarked', Buffer.from('set a 1\n', 'utf16le')],
-  ])('names %s UTF-16', async (_, input) => {
+    ['little-endian', Buffer.from('\ufeffset a é🙂\r\nget a', 'utf16le')],
+    ['big-endian', Buffer.from('\ufeffset a é🙂\r\nget a', 'utf16le').swap16()],
+  ])('may be in %s UTF-16 with a byte order mark', async (_, input) => {
     const { run } = await serveCluster();
     pipe(input);
-    expect(await run('cli')).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining('line 1 is UTF-16') });
+    expect(await run('cli')).toEqual({ code: 0, stdout: 'stored\né🙂\n', stderr: '' });
+  });
+
+  it.each([
+    ['little-endian', Buffer.from('set a 1\n', 'utf16le')],
+    ['big-endian', Buffer.from('set a 1\n', 'utf16le').swap16()],
+  ])('is refused in %s UTF-16 without a byte order mark', async (_, input) => {
+    const { run } = await serveCluster();
+    pipe(input);
+    expect(await run('cli')).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining('line 1 is not UTF-8') });
+  });
+
+  it('may have NUL in a value', async () => {
+    const { run } = await serveCluster();
+    pipe('set a x\0y\n');
+    expect(await run('cli')).toMatchObject({ code: 0 });
+    expect((await run('cli', 'get', 'a')).stdout).toBe('x\0y');
   });
 
   it('names the line from which an unclosed quote has kept it from running', async () => {

@@ -106,7 +106,7 @@ describe('raftkv import', () => {
     expect((await importText(cluster, 'x\n'.repeat(25))).stderr).toMatch(
       /25 invalid lines.*(\n.*){10}\n {2}and 15 more/,
     );
-    expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('gunzip -c');
+    expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('save it as uncompressed UTF-8');
   });
 
   it('stops reading a file that is in another format', async () => {

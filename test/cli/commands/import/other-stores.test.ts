@@ -138,7 +138,6 @@ it.each([
   ['an invalid field', `{"key":"${LONG_KEY}","value":1}`],
   ['an unknown field', `{"vaule":"1","keyBase64":"${btoa(LONG_KEY)}"}`],
   ['invalid JSON', `{"key":"${LONG_KEY}","value":"a"b"}`],
-  ['invalid UTF-8', `{"key":"${LONG_KEY}","value":"\xff"}`],
   ['an oversized value', `{"key":"${LONG_KEY}","value":"${'x'.repeat(7_000_000)}"}`],
 ])('names the key of a line with %s', async (_, line) => {
   await expectRejection('jsonl', Buffer.from(line, 'latin1'), `(key "${LONG_KEY}")`);
