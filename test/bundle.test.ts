@@ -80,6 +80,7 @@ describe('the software bill of materials', () => {
     ...Object.keys(locked).filter((folder) =>
       /\/(@codemirror|@lezer|@marijn|crelt|style-mod|w3c-keyname)\b/.test(folder),
     ),
+    'node_modules/diff',
     'node_modules/preact',
     'node_modules/uplot',
     'node_modules/@fontsource-variable/atkinson-hyperlegible-next',
