@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { build } from 'esbuild';
 import nodeVersion from '../bin/node-version.js';
 import { bundledPackages, licensesOf, sbomOf } from './bundled-packages.js';
@@ -58,6 +59,15 @@ function escapeNonAscii(file) {
 /** For applications, which load the library without the command's check. Any chunk may be the first to run. */
 const CHECK_NODE_VERSION = `if (!process.getBuiltinModule) throw new Error(\`raftkv cannot run on Node.js \${process.versions.node}. ${nodeVersion.REQUIREMENT}\`);`;
 
+/** jsonc-parser's formatter is unused, but would fill its tables at every start. */
+const withoutJsonFormatter = {
+  name: 'without-json-formatter',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /^\.\/impl\/(format|edit)$/ }, ({ path, resolveDir }) =>
+      resolveDir.includes('jsonc-parser') ? { path: join(resolveDir, `${path}.js`), sideEffects: false } : undefined,
+    ),
+};
+
 const options = {
   outdir: OUT,
   bundle: true,
@@ -66,6 +76,7 @@ const options = {
   external: Object.keys(peerDependencies),
   // Its CommonJS build hides its `require` calls from bundlers.
   alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
+  plugins: [withoutJsonFormatter],
   platform: 'node',
   format: 'esm',
   target: 'node20.19',
