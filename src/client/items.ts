@@ -27,7 +27,7 @@ export interface Write {
    * `required`, and uses `ttlSeconds` if it is `preferred`.
    */
   readonly keepTtl: 'no' | 'preferred' | 'required';
-  /** Whether an `add` fails rather than overtake a waiter. Older nodes ignore this. */
+  /** Whether an `add` fails rather than overtake a waiter. */
   readonly yields?: boolean | undefined;
 }
 

@@ -7,7 +7,7 @@ import { checkUnused } from './unused-arguments.ts';
 export const DIGEST_SUFFIX = /%~[\w-]{43}$/;
 const DIGEST_SUFFIX_BYTES = 45;
 
-/** Three parts fit in a key, with bytes to spare for a `keyPrefix`, separators and the suffixes that locks add. */
+/** Three parts fit in a key, with bytes to spare for a `keyPrefix` and separators. */
 const PART_BYTES_MAX = 64;
 /** Includes the usual separators, so that the prefix `user:ada:` does not match the keys of a user named `ada:b`. */
 const ESCAPED_IN_PART = /[% :/\p{Cc}]/gu;
@@ -22,7 +22,7 @@ export function keyPart(text: string | number | bigint): string {
   if (typeof text === 'bigint' || Number.isFinite(text)) return keyPart(`${text}`);
   if (typeof text !== 'string')
     throw new RaftkvError('REQUEST_INVALID', `keyPart needs text or a finite number, not ${previewValue(text)}`);
-  // The lock `a` may have tickets in `a.waiting`, which must not be the key of another lock.
+  // Stored keys have the dot of `.waiting` escaped.
   const escaped = text.replace(ESCAPED_IN_PART, encodeURIComponent).replaceAll('.waiting', '%2Ewaiting');
   if (text !== '' && !/\p{Surrogate}/u.test(text) && Buffer.byteLength(escaped) <= PART_BYTES_MAX) return escaped;
   return truncateUtf8(escaped, PART_BYTES_MAX - DIGEST_SUFFIX_BYTES) + digestSuffixOf(text);

@@ -23,7 +23,7 @@ const RENEWAL = Symbol.for('raftkv.Renewal');
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
 /**
  * Marks the options of a `follow` that waits for a turn; the number changes with `TurnRequest`. The signal has the mark
- * too, because a wrapper may pass on only that, and its locks would then take tickets, which are slower.
+ * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
  */
 const TURN = Symbol.for('raftkv.Turn.2');
 
@@ -51,14 +51,12 @@ export interface NewItem {
   readonly ttlSeconds: number;
   /** Cancels the write only until it is sent. After that, the caller needs the result to delete the item. */
   readonly signal?: AbortSignal | undefined;
-  /** Makes an `add` fail if others are waiting for the key, in the leader's queue or with tickets. */
+  /** Makes an `add` fail if others are waiting for the key in the leader's queue. */
   readonly yields?: boolean;
   /** Whether the write restores an item that is already held, which is as urgent as a renewal. */
   readonly isUpkeep?: boolean;
   /** Called each time the write is sent, unless a wrapper hides the item from the client. */
   readonly onSent?: () => void;
-  /** Called if a wrapper's `add` has checked the tickets of `key`, which is the key as it reached the client. */
-  readonly onTicketsChecked?: (key: string) => void;
 }
 
 /** What locks, holds and counters need beyond the public methods. */

@@ -1,8 +1,6 @@
 /**
  * Competes with other clients for one lock (docs/internals/design/locks.md): waits for a turn in the leader's queue,
  * and then adds the lock's item. Mutual exclusion rests only on that `add`.
- *
- * Whatever concerns nodes without queues is in `ticket-fallback.ts`.
  */
 
 import { unlessAborted } from '../base/abort.ts';
@@ -10,13 +8,10 @@ import { RaftkvError } from '../base/errors.ts';
 import { TURN_MS_MAX } from '../base/lock-id.ts';
 import type { Context } from './context.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
-import { TicketFallback } from './ticket-fallback.ts';
 import { isLockHeld, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
 
 /** The others wait at least this long for a client to use its turn. It covers a garbage collection. */
 const TURN_MS_MIN = 100;
-
-type WaitEnd = TurnWaitEnd | 'fallback';
 
 export interface Bid {
   /** The call on whose behalf the client competes. Replaced when the next call takes over. */
@@ -30,9 +25,8 @@ interface Place {
   readonly sinceMs: number;
   losses: number;
   wait?: TurnWait;
-  fallback?: TicketFallback;
-  /** The end of either wait, until a call has acted on it. */
-  waitEnd?: Promise<WaitEnd> | undefined;
+  /** The end of the wait, until a call has acted on it. */
+  waitEnd?: Promise<TurnWaitEnd> | undefined;
 }
 
 export class Competitor {
@@ -63,7 +57,6 @@ export class Competitor {
 
   leave(): void {
     this.#place?.wait?.stop();
-    this.#place?.fallback?.leave();
     this.#place = null;
   }
 
@@ -83,20 +76,24 @@ export class Competitor {
   }
 
   async #takeInTurn(bid: Bid, place: Place): Promise<LockLease> {
-    for (; ; place.losses++) {
+    for (;;) {
       bid.signal.throwIfAborted();
       if (bid.request.trace) bid.request.trace.contendedKey = this.#key;
       place.waitEnd ??= this.#wait(place);
       const end = await unlessAborted(place.waitEnd, bid.signal);
-      const lease = await this.#take(bid, end === 'free');
+      const taking = this.#take(bid, end === 'free');
+      const lease = await (end === 'polled-held' ? taking.catch(ignoreRejectedWrite) : taking);
       place.waitEnd = undefined;
-      if (lease === null) continue;
+      if (lease === null) {
+        if (end !== 'polled-held') place.losses++;
+        continue;
+      }
       if (end === 'handover') this.#context.handovers.add(this.#key, this.#attemptMs);
       return lease;
     }
   }
 
-  #wait(place: Place): Promise<WaitEnd> {
+  #wait(place: Place): Promise<TurnWaitEnd> {
     const { wait: previous, losses, sinceMs } = place;
     // Doubling gives a client that has missed its turn the time that it needs, whatever delays it.
     const turnMs = Math.min(2 ** losses * Math.max(TURN_MS_MIN, 2 * this.#attemptMs), TURN_MS_MAX);
@@ -104,9 +101,7 @@ export class Competitor {
     place.wait = wait;
     // The node tells from this order that the client has lost its turn.
     if (wait !== previous) previous?.stop();
-    place.fallback ??= new TicketFallback(this.#context, this.#key);
-    const fallback = place.fallback.next(wait, losses, turnMs);
-    return Promise.race([wait.next(), fallback]);
+    return wait.next();
   }
 
   async #take(bid: Bid, yields: boolean): Promise<LockLease | null> {

@@ -17,8 +17,6 @@ export interface Context {
   readonly releases: RecentKeys<true>;
   /** For each key, the last of the background deletions that clean up after writes with an unknown outcome. */
   readonly discards: Map<string, Promise<unknown>>;
-  /** Until a wrapper's `add` has been seen to check a lock's tickets, each new lock has to read them first. */
-  addChecksTickets: boolean;
 }
 
 export function createContext(client: Client, clock: Clock): Context {
@@ -30,6 +28,5 @@ export function createContext(client: Client, clock: Clock): Context {
     handovers: new RecentKeys(clock),
     releases: new RecentKeys(clock),
     discards: new Map(),
-    addChecksTickets: false,
   };
 }

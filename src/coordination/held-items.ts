@@ -1,8 +1,8 @@
 /**
  * Detects when the item of a lock or hold is deleted or overwritten.
  *
- * An item is polled unless a subscription shows it intact. Subscribing through a wrapper or on an older node could cost
- * a connection per key, so there all items stay polled, with one `getMany`.
+ * An item is polled unless a subscription shows it intact. Subscribing through a wrapper could cost a connection
+ * per key, so there all items stay polled, with one `getMany`.
  */
 import { onAbort } from '../base/abort.ts';
 import { type Clock, repeat } from '../base/clock.ts';

@@ -29,7 +29,6 @@ export function watchItem(clock: Clock, { key, startDelayMs, subscribe, onItem }
     stop = clock.after(RESUBSCRIBE_DELAY_MS, follow);
     onItem(undefined);
   };
-  if (startDelayMs > 0) stop = clock.after(startDelayMs, follow);
-  else void follow();
+  stop = clock.after(startDelayMs, follow);
   return () => stop();
 }

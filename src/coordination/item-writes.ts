@@ -12,7 +12,6 @@ import {
 } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
-import { readTickets } from './tickets.ts';
 
 /** An item that this client has stored. It is recognized by its cas unique, or failing that, by its value. */
 interface OwnItem {
@@ -41,15 +40,10 @@ const isBacklogOrOutage = (error: unknown): boolean =>
 
 export async function createItem(context: Context, key: string, request: NewItem): Promise<Creation> {
   const { client, clock } = context;
-  let startMs = clock.monotonicMs();
+  const startMs = clock.monotonicMs();
   // The first attempt may be the one that takes effect.
   let firstSentMs: number | undefined;
-  const item: NewItem = {
-    ...request,
-    onSent: () => (firstSentMs ??= clock.monotonicMs()),
-    // A wrapper that does more to a key than add a prefix keeps the tickets elsewhere.
-    onTicketsChecked: (checkedKey) => (context.addChecksTickets = checkedKey.endsWith(key)),
-  };
+  const item: NewItem = { ...request, onSent: () => (firstSentMs ??= clock.monotonicMs()) };
   const created = (unique: string) => ({ unique, sentMs: Math.max(startMs, firstSentMs ?? startMs) });
   const { command, value, ttlSeconds } = item;
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
@@ -57,8 +51,6 @@ export async function createItem(context: Context, key: string, request: NewItem
   try {
     const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
     if (unique !== undefined) return unique === null ? 'taken' : created(unique);
-    if (item.yields && !context.addChecksTickets && (await readTickets(client, key)) !== null) return 'taken';
-    startMs = clock.monotonicMs();
     if ((await write()) === false) return 'taken';
   } catch (error) {
     if (!isOutcomeUnknown(error)) throw error;

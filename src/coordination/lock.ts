@@ -17,7 +17,6 @@ import type { Context } from './context.ts';
 import { RETRY_DELAY_MS, renewalIntervalMs } from './held-items.ts';
 import { createItem, deleteItem } from './item-writes.ts';
 import { releaseMethods } from './release.ts';
-import { discardTickets } from './tickets.ts';
 
 /** A lock that this client holds. It is renewed until it is released or lost. `Lock & Fenced` also has `transact`. */
 export interface Lock {
@@ -143,7 +142,6 @@ async function takeAfterWaiters(context: Context, key: string, request: LockRequ
     if ((await unlessAborted(pipelinedRead ?? client.getItem(key), request.signal)) !== null) return 'taken';
     await pause(ms, request.signal, clock);
   }
-  void discardTickets(client, key);
   return takeLease(context, key, request);
 }
 

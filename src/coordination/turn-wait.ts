@@ -1,4 +1,4 @@
-/** One wait for a turn in the leader's queue. */
+/** One wait for a turn in the leader's queue. A client that cannot join the queue polls instead. */
 import { randomInt } from 'node:crypto';
 import { createDeferred, pause } from '../base/abort.ts';
 import { previewValue } from '../base/errors.ts';
@@ -8,7 +8,7 @@ import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
 
 /** A waiter reads the lock this often, because a subscription does not report an outage. */
-export const OUTAGE_CHECK_MS = 5_000;
+const OUTAGE_CHECK_MS = 5_000;
 
 export type TurnWaitEnd =
   /** The turn has begun while the previous holder was releasing the lock. */
@@ -16,26 +16,25 @@ export type TurnWaitEnd =
   /** The turn has begun, and the lock was already free. */
   | 'turn'
   /** A read has found the lock free while the client was still connecting. */
-  | 'free';
+  | 'free'
+  /** The client cannot queue, and a read has found the lock free. */
+  | 'polled-free'
+  /** Likewise, but the lock is held. The client tries anyway, because only attempts make the leader leave a gap. */
+  | 'polled-held';
 
 export class TurnWait {
   readonly #controller = new AbortController();
   readonly #context: Context;
   readonly #key: string;
   readonly #turn = createDeferred<TurnWaitEnd>();
-  readonly #refusal = createDeferred();
+  /** `refused` if the node or the user is at a limit, or a wrapper has dropped the request. */
   #state: 'connecting' | 'queued' | 'refused' | 'spent' = 'connecting';
-  #checking: Promise<'free'> | null = null;
+  #checking: Promise<TurnWaitEnd> | null = null;
 
   constructor(context: Context, key: string, sinceMs: number, turnMs: number) {
     this.#context = context;
     this.#key = key;
     void this.#join(turnMs, () => context.clock.monotonicMs() - sinceMs);
-  }
-
-  /** Resolves if the client cannot queue: its node is too old or at a limit, or a wrapper has dropped the request. */
-  get whenRefused(): Promise<void> {
-    return this.#refusal.promise;
   }
 
   /** False if only a read has ended the wait. A new subscription might have to start connecting all over again. */
@@ -54,7 +53,7 @@ export class TurnWait {
     this.#controller.abort('stopped');
   }
 
-  /** Keeps trying after a refusal, because the node may be upgraded. */
+  /** Keeps trying after a refusal, because a limit may be reached only for a while. */
   async #join(turnMs: number, waitedMs: () => number): Promise<void> {
     const { client, clock, closeSignal } = this.#context;
     const { signal } = this.#controller;
@@ -69,22 +68,23 @@ export class TurnWait {
       if (mirror && this.#state === 'queued') return this.#turn.resolve(mirror.items.size > 0 ? 'handover' : 'turn');
       if (signal.aborted) return;
       this.#state = 'refused';
-      this.#refusal.resolve();
       if (mirror) return;
       await pause(OUTAGE_CHECK_MS, signal, clock);
     }
   }
 
-  /** Also takes the place of the subscription while that is connecting, such as at a node's connection limit. */
-  async #check(): Promise<'free'> {
+  /** Also takes the place of the subscription while that is connecting or refused. */
+  async #check(): Promise<TurnWaitEnd> {
     const { client, clock } = this.#context;
     const { signal } = this.#controller;
-    const isConnecting = () => this.#state === 'connecting';
     for (;;) {
       // Waiters that read in step would leave the lock idle in between.
       await pause(RETRY_DELAY_MS / 2 + randomInt(RETRY_DELAY_MS), signal, clock);
-      if (!isConnecting()) await pause(OUTAGE_CHECK_MS, signal, clock);
-      if (signal.aborted || (!(await isLockHeld(client, this.#key)) && isConnecting())) return 'free';
+      if (this.#state === 'queued' || this.isSpent) await pause(OUTAGE_CHECK_MS, signal, clock);
+      if (signal.aborted) return 'free';
+      const isHeld = await isLockHeld(client, this.#key);
+      if (this.#state === 'refused') return isHeld ? 'polled-held' : 'polled-free';
+      if (this.#state === 'connecting' && !isHeld) return 'free';
     }
   }
 }

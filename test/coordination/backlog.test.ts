@@ -182,26 +182,3 @@ describe('after attempts whose outcome is unknown', () => {
     expect(hasLed).toBe(end === 'leads');
   });
 });
-
-it.each([
-  ['adds a prefix', (key: string) => `app:${key}`],
-  ['encodes keys', (key: string) => Buffer.from(key).toString('hex')],
-])("a new lock yields to an older client's ticket through a wrapper that %s", async (_, rename) => {
-  const { store } = await newStore();
-  const queued = createDeferred<string>();
-  const client: Client = {
-    ...store,
-    add: (key, ...rest) => store.add(rename(key), ...rest),
-    getItem: (key) => store.getItem(rename(key)),
-    getMany: () => new Promise(() => {}),
-    delete: (key, unique) => store.delete(rename(key), unique),
-    follow: () => new Promise(() => queued.resolve('queued')),
-  };
-  await (await lock(client, 'first', TTL)).release();
-  await store.set(rename('job.waiting'), '1', TTL);
-  const controller = new AbortController();
-  const taking = lock(client, 'job', { ...TTL, signal: controller.signal });
-  expect(await Promise.race([taking, queued.promise])).toBe('queued');
-  controller.abort();
-  await taking.catch(() => {});
-});

@@ -2,10 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import type { Context } from '../../src/coordination/context.ts';
 import { lead, lock, tryLock } from '../../src/coordination/main.ts';
-import { TicketWait } from '../../src/coordination/ticket-wait.ts';
-import { requestTicketTimeout, ticketsOf } from '../../src/coordination/tickets.ts';
 import { newStore } from '../client/support.ts';
 import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -131,6 +128,38 @@ describe('a waiter that cannot subscribe', () => {
     await store.delete('job');
     expect((await time.settle(waiting, 1000)).signal.aborted).toBe(false);
   });
+
+  const refuse = () => Promise.reject(new RaftkvError('NOT_DONE', 'too many subscriptions'));
+
+  it('tries to take a held lock, so that the leader knows of it, and writes no other item', async () => {
+    const { store } = await newStore();
+    await store.set('job', 'held', TTL);
+    const time = createManualClock();
+    const add = vi.fn(store.add);
+    const waiting = waitForLock({ ...store, add, follow: refuse }, 'job', TTL, time.clock);
+    await time.settle(
+      vi.waitUntil(() => add.mock.calls.length >= 4, { timeout: 60_000 }),
+      1000,
+    );
+    expect([...(await store.list('job')).keys()]).toEqual(['job']);
+    await store.delete('job');
+    await time.settle(waiting, 1000);
+  });
+
+  it('keeps waiting while the disks are full, and fails only once the lock is free', async () => {
+    const { store } = await newStore();
+    await store.set('job', 'held', TTL);
+    const time = createManualClock();
+    const diskFull = new RaftkvError('NOT_DONE', 'disk full', '', undefined, 'DISK_FULL');
+    const add = vi.fn(store.add).mockRejectedValue(diskFull);
+    const outcome = waitForLock({ ...store, add, follow: refuse }, 'job', TTL, time.clock).catch((error) => error);
+    await time.settle(
+      vi.waitUntil(() => add.mock.calls.length >= 4, { timeout: 60_000 }),
+      1000,
+    );
+    await store.delete('job');
+    expect(await time.settle(outcome, 1000)).toBe(diskFull);
+  });
 });
 
 describe('200 waiters for one lock', () => {
@@ -175,83 +204,6 @@ describe('the queue of a lock', () => {
     }
     await Promise.all([first.release(), ...waiters]);
     expect(order).toEqual([1, 2, 3, 4, 5]);
-  });
-
-  it.each(['', '500', `${5n << 32n}`])("gets past an earlier client's tickets %j, and removes them", async (value) => {
-    const { store, replica, advance } = await newStore();
-    await store.set('job.waiting', value, { ttlSeconds: 600 });
-    const waiting = lock(store, 'job', TTL);
-    await vi.waitUntil(() => replica.lockWaiters.size > 0, { timeout: 60_000 });
-    await advance(1_200);
-    await waiting;
-    await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
-  });
-
-  it.each([
-    ['["ada"]', { ttlSeconds: 60 }],
-    ['3', TTL],
-    ['3', {}],
-  ])("keeps an application's item %j with %j under the key of the tickets", async (value, options) => {
-    const { store } = await newStore();
-    await store.set('job.waiting', value, options);
-    // The clock stands still, so the item has not caused an open turn either.
-    await lock(store, 'job', TTL, () => {});
-    await lock({ ...store, follow: () => Promise.reject(new Error('no subscriptions')) }, 'job', TTL, () => {});
-    // The first read comes after the client's own, and the second after any deletion.
-    expect([await store.get('job.waiting'), await store.get('job.waiting')]).toEqual([value, value]);
-  });
-
-  it("does not overwrite the application's item to ask for more time", async () => {
-    const store = await newLibraryClient();
-    await store.set('job.waiting.slow', 'data');
-    const wait = new TicketWait({ client: store, clock: systemClock } as unknown as Context, 'job', 2000);
-    await wait.next();
-    wait.leave();
-    await expect.poll(() => store.get('job.waiting'), { timeout: 60_000 }).toBeNull();
-    expect(await store.get('job.waiting.slow')).toBe('data');
-  });
-
-  it.each([
-    ['shorter', 1_000, 200],
-    ['longer', 200, 1_000],
-  ])('keeps the longest request for time if a client that has not seen it makes a %s one', async (_, first, second) => {
-    const store = await newLibraryClient();
-    const withdrawals = new Map<number, () => Promise<unknown>>();
-    for (const ms of [first, second])
-      withdrawals.set(ms, await requestTicketTimeout(store, 'job', { ms, known: null, takesOver: false }));
-    await withdrawals.get(200)?.();
-    expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
-    await withdrawals.get(1_000)?.();
-    expect(await store.get('job.waiting.slow')).toBeNull();
-  });
-
-  it('takes over a longer request after it was skipped, so that the client ahead cannot withdraw it', async () => {
-    const store = await newLibraryClient();
-    const withdrawAhead = await requestTicketTimeout(store, 'job', { ms: 1_000, known: null, takesOver: false });
-    const withdraw = await requestTicketTimeout(store, 'job', { ms: 400, known: null, takesOver: true });
-    await withdrawAhead();
-    expect(await store.get('job.waiting.slow')).toMatch(/ 1000$/);
-    await withdraw();
-    expect(await store.get('job.waiting.slow')).toBeNull();
-  });
-
-  it('serves the ticket of a client that has stopped waiting when it is the next, so that nobody has to skip it', async () => {
-    const store = await newLibraryClient();
-    await store.set('job', 'held', TTL);
-    // The clock stands still, so no ticket times out.
-    const context = { client: store, clock: createManualClock().clock } as unknown as Context;
-    const countTickets = async () => {
-      const { served, issued } = ticketsOf(await store.getItem('job.waiting'));
-      return issued - served;
-    };
-    const waits = [];
-    for (const count of [1, 2, 3]) {
-      waits.push(new TicketWait(context, 'job', 100));
-      waits.at(-1)?.next();
-      await expect.poll(countTickets, { timeout: 60_000 }).toBe(count);
-    }
-    for (const wait of waits.toReversed()) wait.leave();
-    await expect.poll(countTickets, { timeout: 60_000 }).toBe(0);
   });
 
   it('works for the longest key', async () => {

@@ -20,7 +20,7 @@ interface ReplayOptions {
   readonly asFound?: boolean;
   /** Whether to print the costs of each run of a program, or each turn of a fleet. */
   readonly verbose?: boolean;
-  /** Reports a best-effort weakness only if one of these lacks it. The first is a release, and fleets use no other. */
+  /** Reports a program's best-effort weakness only if one of these clients lacks it. */
   readonly baselines?: readonly string[];
   /** A copy of the project, which replaces the working tree. */
   readonly project?: string;
@@ -46,7 +46,7 @@ export async function replay(finding: Finding, options: ReplayOptions): Promise<
     const candidate = asFound ? finding.foundIn : CURRENT;
     const builds = await (copy ? bundleFleetBuilds(CURRENT, temporaryFolder(), copy) : fleetBuildsOf(candidate));
     const { runFleet } = loadFleets(builds, verbose ? console.log : null);
-    return (await outsideMicrotask(() => runFleet(finding.fleet, baselines?.[0]))).violation?.message ?? null;
+    return (await outsideMicrotask(() => runFleet(finding.fleet))).violation?.message ?? null;
   }
   const project = checkOut(finding.foundIn);
   for (const part of ['node_modules', 'dist']) symlinkSync(join(root, part), join(project, part));

@@ -1,6 +1,6 @@
 /**
  * Decides whether a finding blocks a release. Every finding does, except for a weakness that the last release has too:
- * a program that does worse than with an older client, or starvation where the client or a node predates 1.0.0.
+ * a program that does worse than with an older client.
  */
 import { execFileSync } from 'node:child_process';
 import { root } from '../sim/mutants/patched.ts';
@@ -8,12 +8,12 @@ import { LAST_RELEASE, RELEASES, requireCommit } from '../support/releases.ts';
 import { type Finding, withoutPseudocode } from './findings.ts';
 import { replay } from './replay.ts';
 
-/** The other checks report broken promises, collapses, failures to recover, crashes and hangs. */
-const BEST_EFFORT_CHECKS = ['no regression', 'no starvation'];
+/** The other checks report broken promises, starvation, collapses, failures to recover, crashes and hangs. */
+const BEST_EFFORT_CHECK = 'no regression';
 
 /** For a new finding in the working tree, which has failed `check`. */
 export async function blocksRelease(finding: Finding, check: string): Promise<boolean> {
-  if ('seed' in finding || !BEST_EFFORT_CHECKS.includes(check)) return true;
+  if ('seed' in finding || check !== BEST_EFFORT_CHECK) return true;
   return (await findHarm(finding, false)) !== null;
 }
 

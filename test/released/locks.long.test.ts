@@ -1,4 +1,4 @@
-/** Locks of this library and of each released one exclude each other, on nodes of either version. */
+/** Locks of this library and of the last release exclude each other, on nodes of either version. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -6,15 +6,15 @@ import { renewItem } from '../../src/client/wrappers.ts';
 import * as current from '../../src/library/main.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { RELEASES } from '../support/releases.ts';
+import { LAST_RELEASE } from '../support/releases.ts';
 
 const TTL = { ttlSeconds: 60 };
 /** A build takes minutes on a busy machine. */
 const BUILD_TIMEOUT_MS = 600_000;
 
-const PAIRS = RELEASES.flatMap(({ version }) => [version, 'this version'].map((nodes) => [version, nodes] as const));
+const release = LAST_RELEASE.version;
 
-describe.each(PAIRS)('with the client library of %s and nodes of %s', (release, nodes) => {
+describe.each([release, 'this version'])('with the released client library and nodes of %s', (nodes) => {
   let cluster: Cluster;
   let released: typeof current;
   showLogOfFailure(() => cluster);

@@ -1,6 +1,6 @@
 /** Every kind of client shares one lock, with TLS and passwords, while the nodes fail and change their version. */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -11,20 +11,17 @@ import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel 
 import type { MemcachedClient } from '../support/memcached-client.ts';
 import { hasPython, PYTHON_TLS, runPython } from '../support/python.ts';
 import { Random } from '../support/random.ts';
-import { releaseOf, requireCommit } from '../support/releases.ts';
+import { LAST_RELEASE, requireCommit } from '../support/releases.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { SEED } from '../support/seed.ts';
 
 const random = new Random(SEED);
 
-/** The last release without the leader's queue. */
-const RELEASE = '1.0.0-rc.1';
 const KILLS = 10;
 const TTL_SECONDS = 60;
 /** A request that an isolated node has held back can take the lock for nobody, until it expires. */
 const TIMEOUT_MS = 3 * TTL_SECONDS * 1000;
 const NODE_TIMEOUT_MS = 5_000;
-const REST_MS = 50;
 
 let cluster: Cluster;
 /** The nodes that run this version. */
@@ -36,8 +33,6 @@ afterAll(() => cluster?.stop());
 /** All clients append to one file, whose order shows an overlap without trusting the store or a clock. */
 const record = (line: string): void => appendFileSync(join(cluster.folder, 'journal'), `${line}\n`);
 const journal = (): string[] => readFileSync(join(cluster.folder, 'journal'), 'utf8').split('\n').slice(0, -1);
-/** While this file exists, the clients that have no library leave the lock to those that have. */
-const restFile = (): string => join(cluster.folder, 'rest');
 const turnsOf = (name: string): number => journal().filter((line) => line.startsWith(`exit ${name} `)).length;
 
 function clientOf(library: typeof current): current.RaftkvClient {
@@ -68,15 +63,14 @@ async function runLibrary(name: string, library: typeof current): Promise<void> 
 async function runExample(name: string, module: string): Promise<void> {
   const nodes = JSON.stringify(cluster.nodes.map(({ host, httpPort }) => `${host}:${httpPort}`));
   const code = `${PYTHON_TLS}
-import os, select, sys, time, ${module}
+import select, sys, ${module}
 store = ${module}.Store(${nodes}, tls=tls, user='${USER}', password='${PASSWORD}', timeout=${TIMEOUT_MS / 1000})
 journal = open('journal', 'a', buffering=1)
 while not select.select([sys.stdin], [], [], 0)[0]:
     with store.lock('lock', ttl=${TTL_SECONDS}) as held:
         journal.write(f'enter ${name} {held.token}\\n')
         store.set('count', str(int(store.get('count').value) + 1))
-        journal.write(f'exit ${name} {held.token}\\n')
-    while os.path.exists('rest'): time.sleep(${REST_MS / 1000})`;
+        journal.write(f'exit ${name} {held.token}\\n')`;
   const running = runPython(code, cluster.folder);
   stopping.signal.addEventListener('abort', () => running.child.stdin?.end());
   expect((await running).stderr).toBe('');
@@ -115,26 +109,17 @@ async function runTextClient(name: string, option: (waitedMs: number) => string)
     await send(`cas count 0 0 ${next.length} ${cas}\r\n${next}`);
     record(`exit ${name} ${token}`);
     await send(`md lock C${token}`);
-    while (existsSync(restFile())) await setTimeout(REST_MS);
   }
 }
 
 /** Fails if a client starves. Two turns prove that one has started after this call. */
 async function untilAllAdvance(names: readonly string[], phase: string): Promise<void> {
   const before = names.map((name) => [name, turnsOf(name)] as const);
-  const hasOldLeader = !upgraded.has(await cluster.leader());
   try {
     for (const [name, turns] of before) {
-      // On older nodes, the released client wins against polling only by luck. The rest after a rollback avoids a
-      // known bug of the current nodes: a leader that stops can leave its ticket barrier up. An older leader never
-      // removes those tickets, and both libraries skip them only if the lock stays free for at least 100 ms.
-      const needsRest = name === 'releasedNode' || (name === 'node' && phase.startsWith('rollback'));
-      if (hasOldLeader && needsRest) writeFileSync(restFile(), '');
       await until(`${name} to get turns (${phase})`, async () => turnsOf(name) >= turns + 2 || undefined, TIMEOUT_MS);
-      rmSync(restFile(), { force: true });
     }
   } finally {
-    rmSync(restFile(), { force: true });
     // After a failure, this tells one starving client from a lock that nobody gets.
     console.info(`${phase}: ${before.map(([name, turns]) => `${name} ${turnsOf(name) - turns}`).join(', ')}`);
   }
@@ -167,17 +152,17 @@ async function injectFaults(names: readonly string[]): Promise<void> {
 it.skipIf(!hasPython)(
   'no two clients overlap and none starves in an upgrade, kills, a partition and a rollback',
   async () => {
-    const folder = await builtRelease(RELEASE);
+    const folder = await builtRelease(LAST_RELEASE.version);
     const released: typeof current = await import(pathToFileURL(join(folder, 'dist/library.js')).href);
     const program = (id: number): string | undefined => (upgraded.has(id) ? undefined : join(folder, 'bin/raftkv.js'));
     cluster = await startCluster({ secure: true, partitionable: true, httpOrigins: [], program });
-    await untilHighestLevel(cluster, releaseOf(RELEASE).level);
-    // The current example needs request IDs, and so a level from which the cluster could not roll back.
-    for (const [module, release] of Object.entries({ released: RELEASE, queueing: '1.0.0' })) {
-      const file = `${requireCommit(release)}:examples/raftkv.py`;
-      const example = execFileSync('git', ['show', file], { cwd: import.meta.dirname });
-      writeFileSync(join(cluster.folder, `${module}.py`), example);
-    }
+    await untilHighestLevel(cluster, LAST_RELEASE.level);
+    const file = `${requireCommit(LAST_RELEASE.version)}:examples/raftkv.py`;
+    writeFileSync(
+      join(cluster.folder, 'released.py'),
+      execFileSync('git', ['show', file], { cwd: import.meta.dirname }),
+    );
+    copyFileSync(join(import.meta.dirname, '../../examples/raftkv.py'), join(cluster.folder, 'current.py'));
     writeFileSync(join(cluster.folder, 'journal'), '');
     await clientOf(current).set('count', '0');
 
@@ -186,7 +171,7 @@ it.skipIf(!hasPython)(
       poller: (name) => runTextClient(name, () => ''),
       node: (name) => runLibrary(name, current),
       releasedNode: (name) => runLibrary(name, released),
-      python: (name) => runExample(name, 'queueing'),
+      python: (name) => runExample(name, 'current'),
       releasedPython: (name) => runExample(name, 'released'),
     };
     const faults = injectFaults(Object.keys(clients)).finally(() => stopping.abort());

@@ -95,11 +95,6 @@ export class FakeReplica implements Replica {
       },
       mayStartTurns: () => true,
       send: (_, message) => this.lockWaiters.receive(message),
-      write: (commands, onSettled = () => {}) => {
-        let pendingCount = commands.length;
-        const settle = () => --pendingCount === 0 && queueMicrotask(onSettled);
-        for (const command of commands) this.propose(command, { onWriteResult: settle, onWriteFailed: settle });
-      },
     });
     this.scheduler = new BackgroundScheduler(longWorkClock, longWorkMs, () => false);
     this.machine.apply(createRegistrationBatch(0, PROPOSER, 1), 0, SESSION, null);
@@ -134,7 +129,7 @@ export class FakeReplica implements Replica {
   #showToLockQueues(command: WriteCommand): void {
     const builder = new BatchBuilder(0);
     builder.add(command);
-    this.#lockQueues.onBatchAppended(builder.seal(PROPOSER, SESSION, 0, 0, 0), 0, this.#sequence + 1, false);
+    this.#lockQueues.onBatchAppended(builder.seal(PROPOSER, SESSION, 0, 0, 0), 0, this.#sequence + 1);
   }
 
   read(completion: ReadCompletion): void {

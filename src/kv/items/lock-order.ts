@@ -1,5 +1,4 @@
 import { hasLockId, LOCK_ID_PREFIX_BYTES, lockIdOf } from '../../base/lock-id.ts';
-import { ticketTimeoutKeyOf } from '../../base/lock-tickets.ts';
 import type { Segment } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
 import { ItemView, type StoredItem } from './stored-item.ts';
@@ -7,14 +6,11 @@ import { ItemView, type StoredItem } from './stored-item.ts';
 /** How every lock's value starts. Comparing these bytes rules out other items without allocating a string. */
 const LOCK_START = Buffer.from(lockIdOf('')).readInt32LE();
 
-/** A slow waiter's request for more time has a lock's format too. */
 export function isListedLock(item: StoredItem): boolean {
   if (!Number.isFinite(item.expiresAtMs) || item.valueLength < Int32Array.BYTES_PER_ELEMENT) return false;
   if ((item.largeValue?.bytes.readInt32LE() ?? item.segment.bytes.readInt32LE(item.valueOffset)) !== LOCK_START)
     return false;
-  return (
-    hasLockId(item.bytes.toString('latin1', 0, LOCK_ID_PREFIX_BYTES)) && !item.key.endsWith(ticketTimeoutKeyOf(''))
-  );
+  return hasLockId(item.bytes.toString('latin1', 0, LOCK_ID_PREFIX_BYTES));
 }
 
 /**

@@ -41,8 +41,8 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
   const readGate = new ReadGate(context, loop, expiry);
   const reads = new ReadPath(context, loop, readGate);
   const writes = new WritePath(context, loop);
-  const locks = new LockRouter(context, loop, writes);
-  const wantsEveryCommit = () => view.hasSubscribers || reads.pendingReadCount > 0 || locks.needsEveryCommit;
+  const locks = new LockRouter(context, loop);
+  const wantsEveryCommit = () => view.hasSubscribers || reads.pendingReadCount > 0;
   const sender = new Sender(context, loop, wantsEveryCommit, clusterClock);
   const transfers = new LeaderTransfers(context, loop);
   const proposals = new ProposalQueue(context, loop, clusterClock, transfers.placement);

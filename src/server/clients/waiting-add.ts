@@ -12,7 +12,6 @@
  *    │        ▼
  *    └──── confirming ─▶ refused
  */
-import { canItemBeTickets, parseTickets, ticketsKeyOf } from '../../base/lock-tickets.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { WaitRequest } from '../../requests/arguments.ts';
@@ -47,14 +46,6 @@ export function yieldsToWaiters(request: Request, input: Buffer, replica: Replic
   return replica.lockWaiters.queueLength(key) > 0 && replica.get(key)?.cas !== 0;
 }
 
-function hasWaiters(key: string, replica: Replica): boolean {
-  if (replica.lockWaiters.queueLength(key) > 0) return true;
-  const item = replica.get(ticketsKeyOf(key));
-  if (!item || !canItemBeTickets(item, replica.clusterTimeMs())) return false;
-  const { served, issued } = parseTickets(item.value);
-  return issued > served;
-}
-
 export class WaitingAdd {
   state: 'due' | 'proposed' | 'queued' | 'confirming' | 'refused' | 'answered' = 'due';
   refusal: Refusal = 'notStored';
@@ -83,7 +74,7 @@ export class WaitingAdd {
     this.#user = user;
     this.#services = services;
     this.#onChanged = onChanged;
-    if (hasWaiters(key, services.replica)) this.#enqueue();
+    if (services.replica.lockWaiters.queueLength(key) > 0) this.#enqueue();
   }
 
   onProposed(slot: Slot): void {

@@ -262,8 +262,8 @@ describe('a listing', () => {
 it('locks far apart are listed in one page, with their tokens and waiters, in both protocols', async () => {
   const { port, send, store, get } = await serve();
   const { etag = '' } = (await send('PUT /items/a?ttl=30', { body: lockValue('web') })).headers;
-  const others = ['a.waiting.slow', 'z'].map((key) => ({ key, value: lockValue(''), ttl: 9 }));
-  await store([...others, ...range(3_000).map((i) => ({ key: `m${i}`, ttl: 60 }))]);
+  const last = { key: 'z', value: lockValue(''), ttl: 9 };
+  await store([last, ...range(3_000).map((i) => ({ key: `m${i}`, ttl: 60 }))]);
   for (const _ of range(2)) (await newClient(port)).send('add a 0 30 1 wait=60000\r\nx\r\n');
   const first = { key: 'a', token: JSON.parse(etag), label: 'web', ttl: 30, waiters: 2 };
   await expect.poll(() => get('/locks')).toMatchObject({ locks: [first, { key: 'z', waiters: 0 }], next: null });

@@ -45,11 +45,6 @@ export class Link {
     this.editRequest = (request) => request.replace(new RegExp(`^${name}\\b`, 'gm'), 'unknown');
   }
 
-  /** Makes the nodes ignore `wait=0` and reject `follow … W`, as those up to 1.0.0-rc.1 do. */
-  hideLockQueues(): void {
-    this.editRequest = (request) => request.replaceAll(' wait=0', '').replace(/^(follow .*) W/gm, '$1 Z');
-  }
-
   /** Returns the packets that the node receives. */
   carryRequest(bytes: Buffer, nodeId: number): Buffer[] {
     this.sentBytes += bytes.length;

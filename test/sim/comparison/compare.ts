@@ -15,6 +15,7 @@
  */
 import { createRequire } from 'node:module';
 import { basename } from 'node:path';
+import { LAST_RELEASE } from '../../support/releases.ts';
 import { emptyRun, type RunResult } from '../run-result.ts';
 import { JOBS, type Library } from './calls.ts';
 import { countCosts } from './costs.ts';
@@ -25,8 +26,8 @@ import { findLastingOverload } from './recovery.ts';
 import { findRegressions, findRegressionsOrMoreFailures } from './rule.ts';
 import { type Contest, confirmFindings, programUnder } from './schedules.ts';
 
-/** If this release is among the references, it is every other client of a mixed fleet. It knows no lock queues. */
-const OLDER_CLIENT = '1.0.0-rc.1';
+/** If this release is among the references, it is every other client of a mixed fleet. */
+const OLDER_CLIENT = LAST_RELEASE.version;
 /** Leaves out the programs that are slow to simulate with both clients. */
 const EVENTS_MAX = 30_000;
 /** For a program that the other client has finished, and for one with jobs, which need thousands of locks. */

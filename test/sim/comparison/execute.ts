@@ -110,7 +110,6 @@ function startClients(
       const bottleneck = () => new Bottleneck(world, link.bytesPerMs);
       process.link.bottlenecks = { inbound: bottleneck(), outbound: bottleneck() };
     }
-    if (program.fleet === 'older nodes') process.link.hideLockQueues();
     const lib = libraries[index % libraries.length] as Library;
     process.call(() => {
       const store = lib.connect({ ...options, ...(acceptsTls && { tls: {} }) });

@@ -31,7 +31,7 @@ export const programSchema = z.strictObject({
   clients: z.int(),
   timeoutMs: z.number(),
   nodeTimeoutMs: z.number().optional(),
-  fleet: z.enum(['uniform', 'mixed', 'older nodes']),
+  fleet: z.enum(['uniform', 'mixed']),
   isBalanced: z.boolean(),
   hasTls: z.boolean(),
   wrapper: z.enum(WRAPPERS).nullable(),

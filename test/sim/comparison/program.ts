@@ -51,8 +51,8 @@ export interface Program {
   readonly clients: number;
   readonly timeoutMs: number;
   readonly nodeTimeoutMs?: number | undefined;
-  /** In a `mixed` fleet, every other client is 1.0.0-rc.1's. `older nodes` have no lock queues. */
-  readonly fleet: 'uniform' | 'mixed' | 'older nodes';
+  /** In a `mixed` fleet, every other client is the last release's. */
+  readonly fleet: 'uniform' | 'mixed';
   readonly isBalanced: boolean;
   readonly hasTls: boolean;
   readonly wrapper: (typeof WRAPPERS)[number] | null;
@@ -354,7 +354,7 @@ function generateProgram(seed: number, random: Random): Program {
     steadyFlows: [],
     carriedShare: null,
     pause: random.chance(0.15) ? interval() : null,
-    fleet: random.pick(['uniform', 'uniform', 'mixed', 'older nodes'] as const),
+    fleet: random.pick(['uniform', 'uniform', 'mixed', 'uniform'] as const),
   };
 }
 

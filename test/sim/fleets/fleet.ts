@@ -1,20 +1,12 @@
 /** Generates a fleet: clients of several kinds and releases that take one lock over and over, and their nodes. */
 import { z } from 'zod';
 import { Random } from '../../support/random.ts';
-import { releasesFrom, type Version } from '../../support/releases.ts';
 
-const versionsFrom = (first: Version) => releasesFrom(first).map(({ version }) => version);
-
-/** Stands for the build under test, among the versions of releases. */
+/** The build under test. */
 export const CANDIDATE = 'candidate';
-/** The last release whose nodes have no lock queues, and whose clients take tickets. */
-export const TICKET_RELEASE = '1.0.0-rc.1';
-export const QUEUE_RELEASE = '1.0.0-rc.2';
-export const STABLE_RELEASES = versionsFrom('1.0.0');
-export const NODE_RELEASES = [...versionsFrom(TICKET_RELEASE), CANDIDATE] as const;
-export const CLIENT_RELEASES = [...versionsFrom('0.3.0'), CANDIDATE] as const;
-/** `withStableReleases` adds the others. */
-const BASE_CLIENT_RELEASES = CLIENT_RELEASES.filter((name) => name === CANDIDATE || !STABLE_RELEASES.includes(name));
+/** The last release. Saved fleets do not name its version, so they stay valid after the next. */
+export const RELEASED = 'released';
+export const BUILDS = [RELEASED, CANDIDATE] as const;
 
 /** `members.ts` has the requests. */
 const POLLS = ['add', 'ms', 'ms with cas', 'mg', 'ma', 'transaction', 'check', 'tryLock'] as const;
@@ -31,7 +23,9 @@ const place = {
 
 const memberSchema = z.discriminatedUnion('kind', [
   /** Calls `lock`. */
-  z.strictObject({ kind: z.literal('library'), release: z.enum(CLIENT_RELEASES), ...place }),
+  z.strictObject({ kind: z.literal('library'), release: z.enum(BUILDS), ...place }),
+  /** Calls the candidate's `lock`, but its subscriptions are refused. */
+  z.strictObject({ kind: z.literal('cannot queue'), ...place }),
   /** Repeats `add … wait=`, with its age, for up to `waitMs` at a time. */
   z.strictObject({ kind: z.literal('waiting add'), waitMs: z.int(), ...place }),
   /** Sleeps for `intervalMs` after each attempt and each release. */
@@ -41,7 +35,7 @@ const memberSchema = z.discriminatedUnion('kind', [
 export const fleetSchema = z.strictObject({
   seed: z.int(),
   /** The leader is first, and is node 1 to the members. */
-  nodes: z.array(z.enum(NODE_RELEASES)),
+  nodes: z.array(z.enum(BUILDS)),
   /** Between node 3 and the others. */
   distantNodeMs: z.number(),
   /** When the nodes restart with the candidate, one after another. */
@@ -49,10 +43,6 @@ export const fleetSchema = z.strictObject({
   /** How long after the upgrade the nodes restart with their first releases. The cluster keeps its level. */
   rollbackAfterMs: z.number().optional(),
   members: z.array(memberSchema),
-  /** Tickets that have no owner, as after a crash. Only saved fleets have them. */
-  abandonedTickets: z.int().optional(),
-  /** The release that runs in place of the candidate. Only baselines have one. */
-  standIn: z.enum(NODE_RELEASES).optional(),
 });
 
 export type Fleet = z.infer<typeof fleetSchema>;
@@ -62,17 +52,15 @@ export type Member = z.infer<typeof memberSchema>;
 const scale = (random: Random, min: number, max: number) => Number((min * (max / min) ** random.next()).toPrecision(2));
 const delayMsOf = (random: Random) => Math.round(random.between(0, 5_000));
 
-/** Each step has its own random stream, so that a new release changes nothing else about a seed's fleet. */
-export const fleetOf = (seed: number): Fleet => withRollback(withStableReleases(baseFleetOf(seed)));
+export const fleetOf = (seed: number): Fleet => withRollback(baseFleetOf(seed));
 
 function baseFleetOf(seed: number): Fleet {
   const random = new Random(seed, 60);
-  const older = random.pick([TICKET_RELEASE, TICKET_RELEASE, QUEUE_RELEASE] as const);
   const upgradedShare = random.pick([1, 1, 1, 1, 0, 0, 0.5]);
-  const nodes = [1, 2, 3].map(() => (random.chance(upgradedShare) ? CANDIDATE : older));
+  const nodes = [1, 2, 3].map(() => (random.chance(upgradedShare) ? CANDIDATE : RELEASED));
   // Short holds make many turns, which are slow to simulate.
   const holdMs = random.chance(0.05) ? scale(random, 1, 30) : scale(random, 30, 3_000);
-  const kinds = ['library', 'library', ...['waiting add', 'poll'].filter(() => random.chance(0.4))];
+  const kinds = ['library', 'library', ...['waiting add', 'poll', 'cannot queue'].filter(() => random.chance(0.4))];
   const count = random.pick([2, 2, 3, 3, 4, 6, 10]);
   // A pause that is almost as long as a hold leaves the queue empty most of the time, but the lock never free.
   const pauses = new Random(seed, 59);
@@ -94,7 +82,8 @@ function baseFleetOf(seed: number): Fleet {
         hasJitter: random.chance(0.5),
         ...where,
       };
-    const release = random.pick([CANDIDATE, CANDIDATE, TICKET_RELEASE, random.pick(BASE_CLIENT_RELEASES)] as const);
+    if (kind === 'cannot queue') return { kind, ...where };
+    const release = random.pick([CANDIDATE, CANDIDATE, RELEASED] as const);
     return { kind: 'library', release, ...where };
   });
   return {
@@ -104,21 +93,6 @@ function baseFleetOf(seed: number): Fleet {
     upgradeAtMs: upgradedShare < 1 && random.chance(0.3) ? delayMsOf(random) : null,
     members,
   };
-}
-
-/** Replaces the candidate in some clients, and in some clusters that have no older node. */
-function withStableReleases(fleet: Fleet): Fleet {
-  const random = new Random(fleet.seed, 58);
-  const members = fleet.members.map((member) =>
-    member.kind === 'library' && member.release === CANDIDATE && random.chance(0.25)
-      ? { ...member, release: random.pick(STABLE_RELEASES) }
-      : member,
-  );
-  if (fleet.nodes.some((node) => node !== CANDIDATE) || random.chance(0.7)) return { ...fleet, members };
-  const stable = random.pick(STABLE_RELEASES);
-  const upgradedShare = random.pick([0, 0.5]);
-  const nodes = fleet.nodes.map(() => (random.chance(upgradedShare) ? CANDIDATE : stable));
-  return { ...fleet, members, nodes, upgradeAtMs: random.chance(0.3) ? delayMsOf(random) : null };
 }
 
 function withRollback(fleet: Fleet): Fleet {
@@ -145,6 +119,7 @@ const describePause = ({ pauseMs }: Member) => (pauseMs > 0 ? `, pauses for ${pa
 
 function describeKind(member: Member): string {
   if (member.kind === 'library') return `lock of ${member.release}`;
+  if (member.kind === 'cannot queue') return 'lock without subscriptions';
   if (member.kind === 'waiting add') return `add wait=${member.waitMs}`;
   return `polls with ${member.kind} ${member.hasJitter ? 'about ' : ''}every ${member.intervalMs} ms`;
 }

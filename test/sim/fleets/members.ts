@@ -1,6 +1,4 @@
 /** The ways in which a fleet's members take and release the lock. */
-
-import { emptyTicketsFrom, TICKETS_TTL, ticketsKeyOf } from '../../../src/base/lock-tickets.ts';
 import type { SimProcess } from '../applications/process.ts';
 import { sleep } from '../comparison/flow.ts';
 import type { Member } from './fleet.ts';
@@ -14,7 +12,7 @@ export type Acquire = () => Promise<() => Promise<unknown>>;
 const KEY = 'lock';
 /** Longer than any hold, because the text clients do not renew. */
 const TTL_SECONDS = 20;
-/** The pause after a failed request, and between the waiting requests that an older node answers at once. */
+/** The pause after a failed request. */
 export const RETRY_DELAY_MS = 200;
 
 /** Each attempt, and the response that means that it has taken the lock. */
@@ -33,8 +31,9 @@ const ATTEMPTS = {
 export function createAcquire(member: Member, process: SimProcess, host: string, lib: Library): Acquire {
   const lease = { ttlSeconds: TTL_SECONDS };
   const connect = () => lib.connect({ nodes: [host] });
-  if (member.kind === 'library') {
-    const store = connect();
+  if (member.kind === 'library' || member.kind === 'cannot queue') {
+    const follow = () => Promise.reject(new Error('too many subscriptions'));
+    const store = member.kind === 'library' ? connect() : { ...connect(), follow };
     return () => lib.lock(store, KEY, lease).then((held) => () => held.release());
   }
   const send = createTextClient(process, host);
@@ -68,15 +67,6 @@ export function createAcquire(member: Member, process: SimProcess, host: string,
       if (releaseHeld !== null) return releaseHeld;
     }
   };
-}
-
-/** Call in a member's process. */
-export async function abandonTickets(count: number, process: SimProcess, host: string): Promise<void> {
-  const value = `${BigInt(emptyTicketsFrom(0)) + BigInt(count)}`;
-  await createTextClient(
-    process,
-    host,
-  )(`set ${ticketsKeyOf(KEY)} 0 ${TICKETS_TTL.ttlSeconds} ${value.length}\r\n${value}`);
 }
 
 /** The returned function resolves with the whole response, or with an empty one if the connection is lost. */

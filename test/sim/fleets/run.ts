@@ -20,9 +20,9 @@ import { sleep } from '../comparison/flow.ts';
 import type { SimNode } from '../node.ts';
 import { emptyRun, type RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
-import { CANDIDATE, CLIENT_RELEASES, type Fleet, fleetOf, formatFleet, type Member, NODE_RELEASES } from './fleet.ts';
-import { abandonTickets, createAcquire, type Library, RETRY_DELAY_MS } from './members.ts';
-import { baselinesOf, inheritedBaselinesOf, type Party, partiesOf, waitMsMaxOf } from './promise.ts';
+import { BUILDS, CANDIDATE, type Fleet, fleetOf, formatFleet, type Member } from './fleet.ts';
+import { createAcquire, type Library, RETRY_DELAY_MS } from './members.ts';
+import { type Party, partiesOf, waitMsMaxOf } from './promise.ts';
 
 /** A run ends when each party has had this many turns since all members started. The first ones may be luck. */
 const TURNS_WANTED = 5;
@@ -33,47 +33,29 @@ const RESTART_MS = 2_000;
 /** Longer than any run, because an older release cannot start once the cluster has raised its level. */
 const ROLLBACK_WINDOW_MS = 86_400_000;
 
-/** `paths` are the bundles of `CLIENT_RELEASES`, and then of `NODE_RELEASES`. */
+/** `paths` are the client bundles of `BUILDS`, and then their node bundles. */
 export function loadFleets(paths: readonly string[], onTrace: ((line: string) => void) | null = null) {
   const load = createRequire(import.meta.url);
-  const buildsOf = ({ standIn }: Fleet): Builds => {
-    const resolve = (release: Release) => (release === CANDIDATE ? (standIn ?? release) : release);
-    return {
-      library: (release) => load(paths[CLIENT_RELEASES.indexOf(resolve(release))] ?? ''),
-      binary: (release) => load(paths[CLIENT_RELEASES.length + NODE_RELEASES.indexOf(resolve(release))] ?? ''),
-    };
+  const builds: Builds = {
+    library: (release) => load(paths[BUILDS.indexOf(release)] ?? ''),
+    binary: (release) => load(paths[BUILDS.length + BUILDS.indexOf(release)] ?? ''),
   };
 
-  function run(fleet: Fleet, parties: readonly Party[], trace = onTrace) {
+  function runFleet(fleet: Fleet): RunResult {
+    const parties = partiesOf(fleet);
+    if (parties.length === 0) return emptyRun(fleet.seed);
     const world = new World(null);
-    const end = withSimulatedPlatform(world, () => new FleetRun(world, fleet, buildsOf(fleet), trace).execute(parties));
-    return { end, violation: world.violation };
-  }
-
-  /** With `lastRelease`, it reports only what blocks a release. */
-  function runFleet(fleet: Fleet, lastRelease?: string): RunResult {
-    const starvedBefore = (party: Party) =>
-      [
-        ...inheritedBaselinesOf(fleet, party, lastRelease),
-        ...(party.isUnconditional ? [] : baselinesOf(fleet, party)),
-      ].some((baseline) => run(baseline, [party], null).end === party);
-    for (let parties = partiesOf(fleet); parties.length > 0; ) {
-      const { end, violation } = run(fleet, parties);
-      if (typeof end === 'object' && starvedBefore(end)) {
-        parties = parties.filter((party) => party !== end);
-        continue;
-      }
-      const counts = end === 'undecided' ? {} : { decided: 1, parties: parties.length };
-      const message = `${violation?.message}\n${formatFleet(fleet)}`;
-      return { ...emptyRun(fleet.seed), counts, violation: violation && { check: violation.check, message } };
-    }
-    return emptyRun(fleet.seed);
+    const isDecided = withSimulatedPlatform(world, () => new FleetRun(world, fleet, builds, onTrace).execute(parties));
+    const { violation } = world;
+    const counts = isDecided ? { decided: 1, parties: parties.length } : {};
+    const message = `${violation?.message}\n${formatFleet(fleet)}`;
+    return { ...emptyRun(fleet.seed), counts, violation: violation && { check: violation.check, message } };
   }
 
   return { runFleet, runSeed: (seed: number) => runFleet(fleetOf(seed)) };
 }
 
-type Release = (typeof CLIENT_RELEASES)[number];
+type Release = (typeof BUILDS)[number];
 
 interface Builds {
   library(release: Release): Library;
@@ -99,8 +81,8 @@ class FleetRun {
     this.#cluster = new Cluster(world, fleet.seed, { hasLogins: false, ...levelDelay });
   }
 
-  /** Returns the party that starves, if there is one. */
-  execute(parties: readonly Party[]): Party | 'served' | 'undecided' {
+  /** Returns whether there is a verdict: all parties were served, or one has starved. */
+  execute(parties: readonly Party[]): boolean {
     const [world, fleet] = [this.#world, this.#fleet];
     const nodes = this.#startNodes();
     for (const member of fleet.members) this.#startMember(member, nodes[member.node - 1] as SimNode);
@@ -120,9 +102,9 @@ class FleetRun {
       const counts = fleet.members.map((_, index) => turnsOf({ indexes: [index] }).length).join(', ');
       const name = starving.indexes.map((index) => `client ${index + 1}`).join(' or ');
       world.fail('no starvation', `no turn for ${name} in ${Math.round(waitMsMax)} ms. The turns: ${counts}`);
-      return starving;
+      return true;
     }
-    return isDone() ? 'served' : 'undecided';
+    return isDone();
   }
 
   /** Returns the nodes in the order of the fleet, which has the leader first. */
@@ -161,8 +143,6 @@ class FleetRun {
     process.link.roundTripMs = member.roundTripMs;
     process.link.onRequest = this.#onTrace && ((request) => this.#trace(member, `sends ${JSON.stringify(request)}`));
     process.post(member.startMs, async () => {
-      const { abandonedTickets } = this.#fleet;
-      if (index === 0 && abandonedTickets) await abandonTickets(abandonedTickets, process, hostOf(node));
       const acquire = createAcquire(member, process, hostOf(node), lib);
       for (;;) {
         const release = await acquire().catch((error) => this.#fail(member, error));

@@ -101,7 +101,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
         items.length > 1 ? `${key.includes('\n') ? quoteWordIfNeeded(key) : key}: ` : '';
       const waiters = await Promise.all(items.map(({ key, item }) => describeWaiters(client, key, item)));
       const parts = items.map(({ key, item }, i) => ({
-        text: describeItem(labelOf(key), key, item) + waiters[i],
+        text: describeItem(labelOf(key), item) + waiters[i],
         isData: item !== null,
       }));
       return {
@@ -450,7 +450,7 @@ function parseAmount(text: string): bigint {
   return BigInt(text);
 }
 
-function describeItem(label: string, key: string, item: Item | null): string {
+function describeItem(label: string, item: Item | null): string {
   if (item === null) return `${label}not found`;
   const { value, flags, ttlSeconds, unique } = item;
   const expiry = ttlSeconds === null ? 'never expires' : `expires in ${ttlSeconds} s`;
@@ -459,11 +459,11 @@ function describeItem(label: string, key: string, item: Item | null): string {
   if (label !== '' && text.includes('\n')) text = quoteWordIfNeeded(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
   const details = `${formatCountWithNoun(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
-  return [`${label}${text}`, details, describeLockItem(key, item)].filter((line) => line !== null).join('\n  ');
+  return [`${label}${text}`, details, describeLockItem(item)].filter((line) => line !== null).join('\n  ');
 }
 
 function formatItem(key: string, item: Item | null, suffix = ''): Pick<StoreResult, 'text' | 'json'> {
-  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, key, item) + suffix, json: itemToJson({ key, item }) };
+  return { text: describeItem(`${quoteWordIfNeeded(key)}: `, item) + suffix, json: itemToJson({ key, item }) };
 }
 
 export function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {

@@ -232,24 +232,15 @@ describe('raftkv cli commands', () => {
   });
 });
 
-it('labels locks and their queues, but not data that resembles them', async () => {
+it('labels locks, but not data that resembles them', async () => {
   const { client, run } = await newStore();
   const ttl = { ttlSeconds: 600 };
   await lock(client, 'named', { ...ttl, value: 'web-2 \u001b[2J' });
-  await Promise.all([
-    lock(client, 'unnamed', ttl),
-    // As clients up to 1.0.0-rc.1 write them.
-    client.set('named.waiting', `${(5n << 32n) + 7n}`, ttl),
-    lock(client, 'named.waiting.slow', { ...ttl, value: '200' }),
-    client.set('jobs.waiting', '7', ttl),
-    client.set('id', crypto.randomUUID(), ttl),
-  ]);
+  await Promise.all([lock(client, 'unnamed', ttl), client.set('id', crypto.randomUUID(), ttl)]);
   const labelOf = async (key: string) => (await run(`get ${key}`)).text.split('\n')[2];
   expect(await labelOf('named')).toContain('a lock held by "web-2 \\u001b[2J"');
   expect(await labelOf('unnamed')).toContain('an unnamed holder');
-  expect(await labelOf('named.waiting')).toContain('2 waiting clients');
-  expect(await labelOf('named.waiting.slow')).toContain('slow waiter');
-  expect([await labelOf('jobs.waiting'), await labelOf('id')]).toEqual([undefined, undefined]);
+  expect(await labelOf('id')).toBeUndefined();
 });
 
 it('shows how many clients wait for a lock', async () => {

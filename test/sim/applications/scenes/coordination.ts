@@ -280,13 +280,6 @@ const lockScripts: Scripts = {
     s.equal('the order', order, ['first', 'second']);
   },
 
-  async 'callers with a short timeout get past the abandoned tickets of earlier clients'(s) {
-    await Promise.all([s.warmUp(), s.other.set('a.waiting', '60', LONG)]);
-    const use = () => outcomeOf(lock(s.client, 'a', { ...LONG, signal: timeoutSignal(s, 300) }, () => {}));
-    for (const _ of range(3)) await use().then(() => s.sleep(10));
-    s.equal('the fourth call', await use(), 'done');
-  },
-
   async 'a loop of lock does not keep overtaking a waiter that finds the lock free'(s) {
     const { store, other } = s;
     let overtakeCount = 0;

@@ -44,8 +44,6 @@ interface Holder {
 class ContendedLock {
   readonly key: string;
   readonly ttlSeconds: number;
-  /** Whether a waiter may have left a ticket behind, which the manual allows if it gave up or died. */
-  hasAbandonedTickets = false;
   /** Holders may keep the lock until this time, even if the work is over. */
   keepUntilMs = 0;
   readonly #stage: Stage;
@@ -94,9 +92,8 @@ class ContendedLock {
     const isPrompt = app.nowMs <= abortedMs + ABORT_MS + 1 || app.disturbedMs(claim.startMs, ['frozen']) > 0;
     app.check('completion', isPrompt, () => `${method} went on for ${app.nowMs - abortedMs} ms after its abort`);
     app.check('true errors', !wasAborted || outcome.status === 'failed', () => `${method} ignored its signal`);
-    if (outcome.status !== 'done') this.hasAbandonedTickets = true;
-    else if (outcome.result === null) this.#checkWasTaken(claim);
-    else {
+    if (outcome.status === 'done' && outcome.result === null) this.#checkWasTaken(claim);
+    else if (outcome.status === 'done' && outcome.result !== null) {
       const held = outcome.result;
       if (method === 'lock') this.#checkWasFair(claim);
       const value = this.#stage.peek(key);
@@ -124,8 +121,7 @@ class ContendedLock {
       this.#lastReleaseMs = app.nowMs;
       if (app.random.chance(0.1)) throw new OwnError('the work failed');
     };
-    const { status } = await app.call(`lead ${key}`, () => lead(app.client, key, options, work), { key });
-    if (status !== 'done' || signal?.aborted) this.hasAbandonedTickets = true;
+    await app.call(`lead ${key}`, () => lead(app.client, key, options, work), { key });
     this.#end(claim);
   }
 
@@ -307,8 +303,8 @@ export function locks(stage: Stage): Workload {
       await operator.sleep(1_100);
       if (!stage.isCalmSince(0)) return;
       const left = [...(await operator.store.list('lock:')).keys()];
-      for (const { key, hasAbandonedTickets } of all) {
-        const own = left.filter((each) => each === key || (each.startsWith(key) && !hasAbandonedTickets));
+      for (const { key } of all) {
+        const own = left.filter((each) => each.startsWith(key));
         stage.check('cleanup', own.length === 0, () => `${own} is left after all locks were released`);
       }
     },
