@@ -80,7 +80,7 @@ export interface WriteOptions {
 export interface SetOptions extends WriteOptions {
   /**
    * Keeps the exact expiration time of the existing item; a new item never expires. Cannot be combined with
-   * `ttlSeconds`. Rejects with `NOT_DONE` until the upgrade of the cluster to 0.3.0 is finished.
+   * `ttlSeconds`.
    */
   readonly keepTtl?: boolean | undefined;
 }

@@ -16,7 +16,7 @@ import type { Command, Commands } from './commands.ts';
 import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
-import { addToCounter, type Sum, type SumEncoder } from './sums.ts';
+import { addToCounter, type Sum, sumCommand } from './sums.ts';
 import { checkUnused } from './unused-arguments.ts';
 
 export class TransactionAttempt {
@@ -24,10 +24,7 @@ export class TransactionAttempt {
   readError: unknown;
   /** The key on which a commit of several keys has failed. */
   conflictKey: string | undefined;
-  /** The counters that an earlier commit of the transaction has found missing. See `sums.ts`. */
-  missingCounters: readonly string[];
   readonly #commands: Commands;
-  readonly #sumEncoder: SumEncoder;
   readonly #clock: Clock;
   readonly #readPromises = new Map<string, Promise<Item | null>>();
   /** The results of the completed reads; null for a missing item. */
@@ -44,9 +41,7 @@ export class TransactionAttempt {
 
   readonly transaction: TransactionContext = TransactionAttempt.#viewOf(this);
 
-  constructor(commands: Commands, sumEncoder: SumEncoder, clock: Clock, missingCounters: readonly string[]) {
-    this.missingCounters = missingCounters;
-    this.#sumEncoder = sumEncoder;
+  constructor(commands: Commands, clock: Clock) {
     this.#commands = commands;
     this.#clock = clock;
   }
@@ -112,9 +107,9 @@ export class TransactionAttempt {
     this.#hasEnded = true;
   }
 
-  /** False if the commit needs the cluster level, or an operation that the application did not await. */
+  /** False if the commit needs an operation that the application did not await. */
   get isReady(): boolean {
-    return this.#unfinishedCount === 0 && (this.#sums.size === 0 || this.#sumEncoder.knowsLevel);
+    return this.#unfinishedCount === 0;
   }
 
   /** The keys that the commit may use, with the key prefix. */
@@ -126,17 +121,14 @@ export class TransactionAttempt {
   /** Rejects if an `add` or `incr` failed. */
   async becomeReady(): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
-    if (this.#sums.size === 0) return;
-    await this.#sumEncoder.learnLevel().catch((error: unknown) => {
-      this.readError = error;
-      throw error;
-    });
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
   commit(place: Place | undefined): Promise<boolean> {
     const commands = place === undefined ? this.#commands : this.#commands.via(place.send);
-    return this.#sums.size === 0 ? this.#commit(commands, this.#bufferedWrites) : this.#commitWithSums(commands);
+    if (this.#sums.size === 0) return this.#commit(commands, this.#bufferedWrites);
+    // The sums go last: after a stale read, the function must run again even if a counter is not a number.
+    return this.#commitAll(commands, [...this.#encodeCommands(this.#bufferedWrites), ...this.#encodeSums()], 'once');
   }
 
   /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
@@ -149,32 +141,26 @@ export class TransactionAttempt {
     if (keys.size <= 1 && writes.size === 0) return true;
     const [key = ''] = keys;
     const item = this.#readResults.get(key);
-    if (keys.size > 1 || item === undefined) {
-      const encoded = this.#encodeCommands(writes);
-      return commands.tryCommit(encoded, writes.size === 0 ? 'check' : 'once').then((outcome) => {
-        if (!outcome.isCommitted) this.conflictKey = encoded[outcome.failedIndex]?.key;
-        return outcome.isCommitted;
-      });
-    }
-    // Reading and writing a single item needs only a conditional write, which works without transaction support.
+    if (keys.size > 1 || item === undefined)
+      return this.#commitAll(commands, this.#encodeCommands(writes), writes.size === 0 ? 'check' : 'once');
+    // Reading and writing a single item needs only a conditional write.
     const write = writes.get(key);
     if (write) return commands.store(key, write, item?.unique ?? null);
     return item === null ? (await commands.getItem(key)) === null : commands.delete(key, item.unique);
   }
 
-  async #commitWithSums(commands: Commands): Promise<boolean> {
-    const others = this.#encodeCommands(this.#bufferedWrites);
-    const additions = [...this.#sums].map(([key, sum]) => ({
+  #commitAll(commands: Commands, encoded: readonly Command[], effect: 'check' | 'once'): Promise<boolean> {
+    return commands.tryCommit(encoded, effect).then((outcome) => {
+      if (!outcome.isCommitted) this.conflictKey = encoded[outcome.failedIndex]?.key;
+      return outcome.isCommitted;
+    });
+  }
+
+  #encodeSums(): Command[] {
+    return [...this.#sums].map(([key, sum]) => ({
       key,
-      parts: this.#sumEncoder.encode(commands.toPrefixedKey(key), sum, this.missingCounters.includes(key)),
+      parts: [sumCommand(this.#commands.toPrefixedKey(key), sum, this.#clock)],
     }));
-    // The sums go last: after a stale read, the function must run again even if a counter is not a number.
-    const outcome = await commands.tryCommit([...others, ...additions]);
-    if (!outcome.isCommitted) this.conflictKey = [...others, ...additions][outcome.failedIndex]?.key;
-    if (outcome.isCommitted || outcome.failedIndex < others.length) return outcome.isCommitted;
-    const found = await this.#commands.getMany(this.#sums.keys());
-    this.missingCounters = [...this.#sums.keys()].filter((key) => !found.has(key));
-    return false;
   }
 
   /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */

@@ -6,13 +6,7 @@ import type { CallOptions, CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import type { SendOptions } from './nodes/call.ts';
 import type { GracefulSender } from './nodes/failover.ts';
-import {
-  ClientClosed,
-  type Failure,
-  notDoneError,
-  outcomeUnknownError,
-  TransactionsUnsupported,
-} from './nodes/outcomes.ts';
+import { ClientClosed, type Failure, notDoneError, outcomeUnknownError } from './nodes/outcomes.ts';
 
 export type Trace = { -readonly [Field in keyof CallTrace]: CallTrace[Field] };
 
@@ -122,7 +116,6 @@ async function runUntilAborted<Result>(work: Work<Result>, scope: CallScope, sig
 function describeFailure(error: RaftkvError, call: string): RaftkvError {
   const message = `${call}: ${error.message}`;
   if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
-  if (error instanceof TransactionsUnsupported) return new TransactionsUnsupported(message);
   return new RaftkvError(error.code, message, error.remedy, error.cause, error.reason);
 }
 

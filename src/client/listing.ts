@@ -75,19 +75,12 @@ export class Listings {
   async list(prefix: string, options: ListOptions = {}, scope?: CallScope): Promise<Map<string, Item>> {
     checkOptions(options, LIST_OPTION_RULES);
     const { after, limit } = options;
-    const firstPage = async (flags: string) => {
-      for await (const page of this.#fetchPages(prefix, flags, after, (request) => request(scope))) {
-        const entries = this.#decode(page);
-        if (entries.length > 0) return new Map(entries.slice(0, limit));
-      }
-      return new Map<string, Item>();
-    };
-    if (limit === undefined) return firstPage(FLAGS_WITH_VALUES);
-    return firstPage(`${FLAGS_WITH_VALUES} L${limit}`).catch((error: unknown) => {
-      // Nodes before 0.5.0 reject the flag L.
-      if (error instanceof RaftkvError && error.code === 'REQUEST_REFUSED') return firstPage(FLAGS_WITH_VALUES);
-      throw error;
-    });
+    const flags = limit === undefined ? FLAGS_WITH_VALUES : `${FLAGS_WITH_VALUES} L${limit}`;
+    for await (const page of this.#fetchPages(prefix, flags, after, (request) => request(scope))) {
+      const entries = this.#decode(page);
+      if (entries.length > 0) return new Map(entries);
+    }
+    return new Map();
   }
 
   async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {

@@ -25,7 +25,6 @@ import { parseJson } from './items.ts';
 import type { KeyQueue, Place } from './key-queue.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
 import type { Change } from './queued-call.ts';
-import type { SumEncoder } from './sums.ts';
 
 type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
 
@@ -42,11 +41,9 @@ export class Transactions {
   readonly #closedSignal: AbortSignal;
   readonly #turns: KeyTurns;
   readonly #queue: KeyQueue;
-  readonly #sumEncoder: SumEncoder;
 
-  constructor(commands: Commands, queue: KeyQueue, sums: SumEncoder, settings: RetrySettings, closed: AbortSignal) {
+  constructor(commands: Commands, queue: KeyQueue, settings: RetrySettings, closed: AbortSignal) {
     this.#queue = queue;
-    this.#sumEncoder = sums;
     this.#commands = commands;
     this.#settings = settings;
     this.#closedSignal = closed;
@@ -121,7 +118,6 @@ export class Transactions {
     let deadlineMs = Number.POSITIVE_INFINITY;
     let turn: Turn | undefined;
     let earlyRunCount = 0;
-    let attempt: TransactionAttempt | undefined;
     let conflictKey: string | undefined;
     const commands = this.#commands.withOptions(signal === undefined ? scope : { ...scope, signal });
     try {
@@ -131,7 +127,7 @@ export class Transactions {
         const startMs = clock.monotonicMs();
         if (startMs >= deadlineMs) throw conflictTimeoutError(timeoutMs, conflictKey);
         scope?.onAttempt(runCount, false);
-        attempt = new TransactionAttempt(commands, this.#sumEncoder, clock, attempt?.missingCounters ?? []);
+        const attempt = new TransactionAttempt(commands, clock);
         const isLate = turn?.isQueueLate || deadlineMs - startMs < LATE_SHARE_OF_TIMEOUT * timeoutMs;
         const outcome = await this.#runAttempt(attempt, work, signal, turn, isLate);
         if (outcome !== 'conflict') {

@@ -12,7 +12,6 @@
 import { withEverySignal } from '../base/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { digestValue } from '../base/value-digest.ts';
-import { PIPELINING_LEVEL } from '../base/versions.ts';
 import { type Command, Commands } from './commands.ts';
 import { storeCommand } from './items.ts';
 import { WITHDRAWN } from './nodes/call.ts';
@@ -101,9 +100,8 @@ export class UpdateRounds {
   }
 
   #mayPipeline(updates: readonly QueuedCall[]): boolean {
-    const { level, hasSession } = this.#sender;
     const mayUseGuards = updates.every(({ work }) => work.kind !== 'update' || work.guardsLeft > 0);
-    return level >= PIPELINING_LEVEL && hasSession && mayUseGuards && this.#slots.hasFree;
+    return this.#sender.hasSession && mayUseGuards && this.#slots.hasFree;
   }
 
   /**

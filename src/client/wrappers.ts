@@ -8,7 +8,7 @@
  */
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
-import { type Failure, isTransactionsUnsupported } from './nodes/outcomes.ts';
+import type { Failure } from './nodes/outcomes.ts';
 import type { TurnRequest } from './nodes/shared-connection.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
@@ -27,8 +27,8 @@ const NEW_ITEM = Symbol.for('raftkv.NewItem');
  */
 const TURN = Symbol.for('raftkv.Turn.2');
 
-/** Takes the place of such a `cas` once it has reached the client. An older copy of the package passes no holder. */
-type RenewalMark = (touch: (holder?: Holder) => Promise<boolean>, rewrite: () => Promise<boolean>) => Promise<boolean>;
+/** Takes the place of such a `cas` once it has reached the client. */
+type RenewalMark = (touch: (holder: Holder | undefined) => Promise<boolean>) => Promise<boolean>;
 
 /** A lock or hold, which stays the same from one renewal to the next. */
 export interface Holder {
@@ -197,15 +197,11 @@ export async function readUniqueOf(
   return item?.value.equals(value) ? item.unique : null;
 }
 
-export function ignoreTransactionsUnsupported(error: unknown): undefined {
-  if (!isTransactionsUnsupported(error)) throw error;
-}
-
 /**
  * Sets the TTL of `item` in one write, unless it has changed since it was read.
  *
- * A conditional `touch` keeps the cas unique and notifies no subscriber. The value is rewritten instead if the cluster
- * has no transactions, or if the client is a wrapper: one that dropped the condition would renew another holder's lock.
+ * A conditional `touch` keeps the cas unique and notifies no subscriber. The value is rewritten instead if the client
+ * is a wrapper: one that dropped the condition would renew another holder's lock.
  */
 export async function extendItem(
   client: Client,
@@ -213,10 +209,7 @@ export async function extendItem(
   item: Omit<Item, 'ttlSeconds'>,
   ttlSeconds: number | undefined,
 ): Promise<'touched' | 'rewritten' | 'changed'> {
-  if (isOriginal(client)) {
-    const isTouched = await client.touch(key, ttlSeconds, item.unique).catch(ignoreTransactionsUnsupported);
-    if (isTouched !== undefined) return isTouched ? 'touched' : 'changed';
-  }
+  if (isOriginal(client)) return (await client.touch(key, ttlSeconds, item.unique)) ? 'touched' : 'changed';
   const options = { flags: item.flags, ...(ttlSeconds !== undefined && { ttlSeconds }) };
   return (await client.cas(key, item.value, item.unique, options)) ? 'rewritten' : 'changed';
 }
@@ -232,16 +225,14 @@ export async function renewItem(
   ttlSeconds: number,
   holder?: Holder,
 ): Promise<string | null> {
-  let isTouched: boolean | undefined;
-  const renewal: RenewalMark = async (touch, rewrite) => {
-    isTouched = await touch(holder).catch(ignoreTransactionsUnsupported);
-    return isTouched ?? rewrite();
-  };
-  const cas = (mark = {}) => client.cas(key, value, unique, { flags, ttlSeconds, ...mark });
   const internals = internalsOf(client);
-  const isRenewed = await (internals
-    ? renewal(() => internals.renew({ key, ttlSeconds, unique, holder }), cas)
-    : cas({ [RENEWAL]: renewal }));
-  if (!isRenewed) return null;
-  return isTouched ? unique : readUniqueOf(client, key, value);
+  if (internals) return (await internals.renew({ key, ttlSeconds, unique, holder })) ? unique : null;
+  let isTouch = false;
+  const renewal: RenewalMark = (touch) => {
+    isTouch = true;
+    return touch(holder);
+  };
+  const options = { flags, ttlSeconds, [RENEWAL]: renewal };
+  if (!(await client.cas(key, value, unique, options))) return null;
+  return isTouch ? unique : readUniqueOf(client, key, value);
 }

@@ -3,13 +3,7 @@ import { pause } from '../base/abort.ts';
 import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
 import { hasLockId } from '../base/lock-id.ts';
 import type { Client } from '../client/api.ts';
-import {
-  ignoreTransactionsUnsupported,
-  internalsOf,
-  markNewItem,
-  type NewItem,
-  readUniqueOf,
-} from '../client/wrappers.ts';
+import { internalsOf, markNewItem, type NewItem, readUniqueOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
 
@@ -49,7 +43,7 @@ export async function createItem(context: Context, key: string, request: NewItem
   const write = () => client[command](key, value.toString(), { ttlSeconds, ...markNewItem(item) });
   let repeated: Promise<unknown> = Promise.resolve();
   try {
-    const unique = await internalsOf(client)?.createItem(key, item).catch(ignoreTransactionsUnsupported);
+    const unique = await internalsOf(client)?.createItem(key, item);
     if (unique !== undefined) return unique === null ? 'taken' : created(unique);
     if ((await write()) === false) return 'taken';
   } catch (error) {

@@ -3,7 +3,6 @@ import { pause } from '../../src/base/abort.ts';
 import { systemClock as clock } from '../../src/base/clock.ts';
 import { Commands } from '../../src/client/commands.ts';
 import { KeyQueue } from '../../src/client/key-queue.ts';
-import { SumEncoder } from '../../src/client/sums.ts';
 import { Transactions } from '../../src/client/transaction.ts';
 import { seededRandom } from '../support/random.ts';
 
@@ -34,7 +33,6 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
       await travel();
       return reply;
     },
-    level: 0,
     hasSession: false,
     pendingCount: 0,
     whenHaltDrained: Promise.resolve(),
@@ -51,7 +49,7 @@ async function compete(clientCount: number, increment: (client: Transactions) =>
     const settings = { clock, random, timeoutMs: TIMEOUT_MS };
     const queue = new KeyQueue(sender, settings, signal);
     const commands = new Commands(queue.send, '', signal, clock);
-    const client = new Transactions(commands, queue, new SumEncoder(sender, clock), settings, signal);
+    const client = new Transactions(commands, queue, settings, signal);
     return Array.from({ length: CALLERS_PER_CLIENT }, async () => {
       for (let startMs = clock.monotonicMs(); startMs < endMs; startMs = clock.monotonicMs()) {
         await increment(client);

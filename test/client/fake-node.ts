@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
 import { PROBE_REQUEST } from '../../src/client/nodes/probe-round.ts';
-import { SHARING_PROBE } from '../../src/client/nodes/shared-connection.ts';
+import { TOO_MANY_SUBSCRIPTIONS } from '../../src/memcached/reply-texts.ts';
 import { connectPatiently } from '../support/client-port.ts';
 import { createSignal } from '../support/manual-clock.ts';
 
@@ -33,7 +33,17 @@ export async function fakeNode(behave: Behaviour) {
         return;
       }
       if (text === PROBE_REQUEST) return;
-      if (text === SHARING_PROBE || text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
+      if (text === 'begin\r\nabort\r\nsession\r\n') {
+        socket.write('OK\r\nOK\r\nERROR\r\n');
+        return;
+      }
+      // Each subscription then gets a connection of its own.
+      if (/^unfollow|^follow .* I\d+/.test(text)) {
+        for (const line of text.trimEnd().split('\r\n'))
+          socket.write(`${line.startsWith('unfollow') ? 'NOT_FOUND' : TOO_MANY_SUBSCRIPTIONS}\r\n`);
+        return;
+      }
+      if (text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
         socket.write(text.startsWith('abort') ? 'OK\r\nERROR\r\n' : 'ERROR\r\n');
         return;
       }

@@ -1,6 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemRandom } from '../../src/base/clock.ts';
-import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, SetOptions } from '../../src/client/api.ts';
 import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -11,13 +10,12 @@ const START_MS = 1_800_000_000_000;
 const NEVER = Number.POSITIVE_INFINITY;
 const ITEM_BYTES_MAX = 2000;
 const STORE_BYTES_MAX = 1000;
-const LEVEL_WITHOUT_PUT = 5;
 
 /** A small store on a manual clock. */
-async function newStore(level = highestSupportedLevel()) {
+async function newStore() {
   const { clock, advance } = createManualClock();
   advance(START_MS);
-  const replica = new FakeReplica({ clock, level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
+  const replica = new FakeReplica({ clock, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const { port } = await serveStore({ itemBytesMax: ITEM_BYTES_MAX }, replica, { clock });
   const client = connectPatiently({ nodes: [`127.0.0.1:${port}`] }, systemRandom, replica.realTimerClock);
   onTestFinished(() => client.close());
@@ -157,35 +155,7 @@ describe('update', () => {
   });
 });
 
-describe.each([FIRST_LEVEL, LEVEL_WITHOUT_PUT])('before an upgrade is finished, at level %i', (level) => {
-  it('update keeps the TTL that it read, in whole seconds', async () => {
-    const { client, advance, expiry } = await newStore(level);
-    await client.set('k', 'x', { ttlSeconds: 100, flags: 7 });
-    advance(1500);
-    await client.update('k', (text) => `${text}y`);
-    expect([expiry(), (await client.getItem('k'))?.flags]).toEqual([100_500, 7]);
-  });
-
-  it('a value that is too large changes nothing', async () => {
-    const { client } = await newStore(level);
-    await client.set('k', 'old');
-    await expect(client.set('k', 'x'.repeat(ITEM_BYTES_MAX))).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
-    expect(await client.get('k')).toBe('old');
-  });
-
-  it.each(WRITERS)('keepTtl is rejected, and works afterwards: %s', async (_, write) => {
-    const { client, replica, expiry } = await newStore(level);
-    await client.set('k', 'old', { ttlSeconds: 100 });
-    const refusal = { code: 'NOT_DONE', remedy: expect.stringContaining('upgrade') };
-    await expect(write(client, 'new', { keepTtl: true })).rejects.toMatchObject(refusal);
-    expect(await client.get('k')).toBe('old');
-    replica.machine.raiseLevel(highestSupportedLevel());
-    await write(client, 'new', { keepTtl: true });
-    expect([await client.get('k'), expiry()]).toEqual([expect.stringContaining('new'), 100_000]);
-  });
-});
-
-describe('keepTtl against an older server', () => {
+describe('keepTtl in a cluster whose upgrade is not finished', () => {
   it('never sends the value to a server without transactions, which might parse it as commands', async () => {
     const node = await fakeNode((socket) => socket.write('ERROR\r\n'));
     const writing = clientOf([node]).set('k', 'flush_all', { keepTtl: true });
@@ -193,12 +163,12 @@ describe('keepTtl against an older server', () => {
     expect(node.requests).toEqual(['begin\r\n']);
   });
 
-  it('says to upgrade if the node rejects the command line, as 0.2.0 does', async () => {
-    const rejection = 'OK\r\nNOT_COMMITTED 1 CLIENT_ERROR bad command line format\r\n';
+  it('names the command that finishes it', async () => {
+    const rejection = 'OK\r\nNOT_COMMITTED 1 SERVER_ERROR cannot keep the TTL: an upgrade is not finished\r\n';
     const node = await fakeNode((socket, text) => socket.write(text === 'begin\r\n' ? 'OK\r\n' : rejection));
     const writing = clientOf([node]).set('k', 'x', { keepTtl: true });
     await expect(writing).rejects.toMatchObject({
-      code: 'NOT_DONE',
+      code: 'REQUEST_REFUSED',
       remedy: expect.stringContaining('upgrade finish'),
     });
   });

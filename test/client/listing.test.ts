@@ -49,15 +49,6 @@ describe('a list of items', () => {
       expect(await converse(port, `${request}\r\n`)).toMatch(/^CLIENT_ERROR/);
   });
 
-  it('asks a node that rejects the limit for a whole page', async () => {
-    const page = ['a', 'b'].map((key) => `VA 1 k${btoa(key)} c1 b f0 t-1\r\n1\r\n`).join('');
-    const node = await fakeNode((socket, text) =>
-      socket.write(text.includes(' L1') ? 'CLIENT_ERROR invalid flag\r\n' : `${page}EN\r\n`),
-    );
-    expect([...(await clientOf([node]).list('', { limit: 1 })).keys()]).toEqual(['a']);
-    expect(node.requests).toEqual(['list * v f t b L1\r\n', 'list * v f t b\r\n']);
-  });
-
   it('leaves no connection open when its client is closed', async () => {
     const node = await fakeNode(answers('EN'));
     const client = clientOf([node]);

@@ -146,18 +146,6 @@ describe('sum in a transaction', () => {
     expect(await store.get('n')).toBe(`${UINT64_MAX}`);
   });
 
-  it('counts once while clients race to create counters in a cluster that cannot create them', async () => {
-    const { store, newClient } = await newStore({ level: 7 });
-    const work = async ({ sum }: TransactionContext) => [sum('a', 2), sum('b', 1, { ttlSeconds: 60 })];
-    const clients = [1, 2, 3].map(() => newClient());
-    await Promise.all(clients.flatMap((client) => [1, 2, 3, 4].map(() => client.transact(work))));
-    expect([await store.get('a'), await store.get('b'), (await store.getItem('b'))?.ttlSeconds]).toEqual([
-      '24',
-      '12',
-      60,
-    ]);
-  });
-
   type Operations = Pick<TransactionContext, 'sum' | 'incr' | 'add' | 'get' | 'set' | 'delete'>;
   const steps = Object.entries<(on: Operations, key: string) => unknown>({
     up: async (on, key) => void (await on.sum(key, 3, { ttlSeconds: 60 })),

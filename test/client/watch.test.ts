@@ -31,7 +31,7 @@ describe('watch', () => {
   it('ends if the other cluster is only detected after the stream has started', async () => {
     const nodes = [new ScriptedNode(), new ScriptedNode()] as const;
     nodes[0].replyTo = (request) => (request.startsWith('mn notice') ? 'CLUSTER id=11111111\r\nMN 11111111' : 'OK');
-    nodes[1].replyTo = () => 'MN 22222222';
+    nodes[1].replyTo = () => 'CLUSTER id=22222222\r\nMN 22222222';
     nodes[1].roundTripMs = 500;
     const { pool, timeOf } = createNetwork(nodes);
     await expect(timeOf(watchStream(pool, WATCH, () => {}, []))).rejects.toMatchObject({ code: 'CONFIG_INVALID' });

@@ -244,8 +244,8 @@ describe('calls that queue in one client', () => {
 
   it('fail together if no node is reachable, and do not affect later calls', async () => {
     const { store } = await newStore();
-    const getItem = vi.fn(store.getItem).mockRejectedValueOnce(new RaftkvError('NOT_DONE', 'no node'));
-    const flaky = { ...store, getItem };
+    const add = vi.fn(store.add).mockRejectedValueOnce(new RaftkvError('NOT_DONE', 'no node'));
+    const flaky = { ...store, add };
     const results = await Promise.allSettled([1, 2, 3].map(() => lock(flaky, 'job', TTL)));
     expect(results).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'NOT_DONE' } })));
     expect((await lock(flaky, 'job', TTL)).signal.aborted).toBe(false);

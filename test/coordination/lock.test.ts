@@ -1,10 +1,9 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { CallTrace, Client } from '../../src/client/api.ts';
 import { hold, tryLock } from '../../src/coordination/main.ts';
-import { asReleasedWrapper, newStore } from '../client/support.ts';
+import { newStore } from '../client/support.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { awaitCalls, takeLock, waitForLock } from './support.ts';
@@ -119,12 +118,12 @@ describe('a lock', () => {
     expect([replica.get('job'), time.pending()]).toEqual([undefined, 0]);
   });
 
-  it.each([
-    ['on a cluster without transactions', { level: FIRST_LEVEL }, (store: Client) => store],
-    ['through a wrapper written for 0.2.0', {}, asReleasedWrapper],
-  ])('is renewed and released %s', async (_, options, wrap) => {
-    const { store, advance } = await newStore(options);
-    const { lock, renew } = await newLock(wrap(store));
+  it('is renewed and released through a wrapper that drops the options of cas', async () => {
+    const { store, advance } = await newStore();
+    const { lock, renew } = await newLock({
+      ...store,
+      cas: (key, value, unique, { ttlSeconds } = {}) => store.cas(key, value, unique, { ttlSeconds }),
+    });
     for (let i = 0; i < 8; i++) {
       await advance(RENEWAL_MS);
       await renew();

@@ -104,7 +104,6 @@ export class ClusterCheck {
 
   #requestId(other: Endpoint, candidate: Candidate): void {
     const connection: Connection<never> = new Connection<never>(other, this.#settings, {
-      needsClusterName: () => this.#settings.clusterName !== undefined,
       onReady: ({ name, id }) => {
         connection.destroy();
         const wrongName = describeWrongName(name, this.#settings.clusterName ?? '');

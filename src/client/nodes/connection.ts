@@ -18,7 +18,6 @@ import {
   LOGIN_GREETING,
   type NodeAddress,
   parseClusterNotice,
-  SHORT_GREETING,
 } from './greeting.ts';
 import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
@@ -100,8 +99,6 @@ export interface CloseInfo extends Failure {
 export interface ConnectionEvents<Request> {
   /** Whether a response may take much longer than a probe although the connection works. */
   readonly waitsForDisk?: boolean;
-  /** Whether the name of a cluster with this id is worth a round trip, if the node has not sent it. */
-  needsClusterName?(clusterId: string): boolean;
   /** Whether the link has lately been so slow that the oldest request may not have reached the node yet. */
   mayStillBeSending?(): boolean;
   /** The node has answered the greeting. */
@@ -145,7 +142,7 @@ export class Connection<Request> {
   readonly #slowResponseTimer: IdleTimer;
   readonly #handshake: PacedHandshake | undefined;
   #isTcpConnected = false;
-  #state: 'greeting' | 'logging-in' | 'short-greeting' | 'identifying' | 'ready' | 'draining' = 'greeting';
+  #state: 'greeting' | 'logging-in' | 'identifying' | 'ready' | 'draining' = 'greeting';
   #cluster: ClusterIdentity = { name: '', id: '' };
   #clusterNotice: ClusterNotice | null = null;
   /** The pending requests, oldest first, start at `#firstPendingIndex`. */
@@ -213,7 +210,7 @@ export class Connection<Request> {
     this.#resetTimers();
   }
 
-  /** The latest one; null if the node is too old to send any. */
+  /** The latest one; null until the node has sent one. */
   get clusterNotice(): ClusterNotice | null {
     return this.#clusterNotice;
   }
@@ -446,13 +443,10 @@ export class Connection<Request> {
     }
     const [, id = ''] = match;
     this.#cluster = { name: this.#clusterNotice?.name ?? '', id };
-    if (id === '' && this.#clusterNotice === null && this.#state !== 'short-greeting') {
-      this.#state = 'short-greeting';
-      this.#socket.write(SHORT_GREETING);
-    } else if (requiredClusterId && id !== requiredClusterId) {
+    if (requiredClusterId && id !== requiredClusterId) {
       this.fail('the node belongs to another cluster');
-    } else if (this.#clusterNotice === null && (id === '' || this.#events.needsClusterName?.(id))) {
-      // Up to here, memcached has answered exactly like version 0.1.0 or a node that has not joined a cluster.
+    } else if (this.#clusterNotice === null) {
+      // memcached answers the greeting too.
       this.#state = 'identifying';
       this.#socket.write(IDENTITY_REQUEST);
     } else {

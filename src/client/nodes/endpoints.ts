@@ -49,7 +49,7 @@ export class Endpoints {
     this.#all = nodes.map((address) => this.#create(address, null, 'configured'));
   }
 
-  /** Whether cluster notices may be of use. Nodes that send none yet may be upgraded. */
+  /** Whether cluster notices may be of use. */
   get canLearn(): boolean {
     return this.#settings.discovery === true && (this.#newestNotice === null || this.#confirmedKeys.size > 0);
   }

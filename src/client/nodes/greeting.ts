@@ -1,19 +1,14 @@
 /** What a node says about its cluster when a client connects. */
 import { isHost } from '../../base/addresses.ts';
 
-/**
- * Requests the node's cluster id, a notice when it shuts down, and cluster notices. Version 0.3.0 ignores the words
- * that it does not know.
- */
+/** Requests the node's cluster id, a notice when it shuts down, and cluster notices. */
 export const GREETING = 'mn notice cluster\r\n';
 /** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
 export const LOGIN_GREETING = 'mn notice cluster login\r\n';
 /** Makes a greeting ask for one of the connections that a node reserves for `raftkv` commands. */
 export const asOperator = (greeting: string): string => greeting.replace('cluster', 'cluster operator');
-/** Version 0.2.0 takes any longer greeting for a plain `mn`, and then sends neither its id nor a shutdown notice. */
-export const SHORT_GREETING = 'mn notice\r\n';
 export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
-/** For versions without cluster notices. Each reports its `node_id` here, and 0.3.0 also the name of its cluster. */
+/** For a server that sends no cluster notice. Only a raftkv node reports a `node_id` here. */
 export const IDENTITY_REQUEST = 'stats raftkv\r\n';
 
 export interface NodeAddress {
@@ -22,17 +17,15 @@ export interface NodeAddress {
 }
 
 export interface ClusterIdentity {
-  /** Empty if the node is older than 0.3.0, or was not asked. */
+  /** Empty if the node has not reported it. */
   readonly name: string;
-  /** Empty if the node has not joined a cluster yet, or runs 0.1.0. A restore or recovery changes it. */
+  /** Empty if the node has not joined a cluster yet. A restore or recovery changes it. */
   readonly id: string;
 }
 
 export interface ClusterNotice extends ClusterIdentity {
   /** Orders the notices of one cluster id. */
   readonly index: number;
-  /** The cluster level; 0 if the node is older than 0.6.0. */
-  readonly level: number;
   readonly members: readonly NodeAddress[];
 }
 
@@ -44,9 +37,8 @@ export function isClusterNotice(line: string): boolean {
 export function parseClusterNotice(line: string): ClusterNotice {
   const words = line.split(' ');
   const field = (name: string) => words.find((word) => word.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
-  const number = (name: string) => Number(field(name)) || 0;
   const members = field('members').split(',').flatMap(parseMember);
-  return { name: field('name'), id: field('id'), index: number('index'), level: number('level'), members };
+  return { name: field('name'), id: field('id'), index: Number(field('index')) || 0, members };
 }
 
 function parseMember(text: string): NodeAddress[] {

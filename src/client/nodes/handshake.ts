@@ -3,11 +3,10 @@
  * be pipelined after these requests, because a server without transactions or sessions would execute it.
  */
 import { type Clock, defer } from '../../base/clock.ts';
-import { PIPELINING_LEVEL } from '../../base/versions.ts';
 import { SESSIONS_NOT_READY } from '../../memcached/reply-texts.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
-import { classifyReply, describeReply, isDenial, isNodeFailure, transactionsUnsupportedError } from './outcomes.ts';
+import { classifyReply, describeReply, isDenial, isNodeFailure, notDoneError, UPGRADE_REMEDY } from './outcomes.ts';
 import type { PendingCalls } from './pending-calls.ts';
 import type { SessionWindow } from './session-window.ts';
 
@@ -22,7 +21,7 @@ export type HandshakeResult =
   | { readonly kind: 'session-lost' }
   | { readonly kind: 'node-unusable'; readonly reason: string };
 
-/** How often to retry a session request. On an older cluster whose session table is full, each retry is a write. */
+/** How often to retry a session request. */
 const SESSION_RETRY_MS = 1_000;
 
 export class Handshake {
@@ -78,7 +77,7 @@ export class Handshake {
     } else if (isNodeFailure(line) || transactions.some((call) => call.mayHaveExecuted)) {
       return { kind: 'node-unusable', reason };
     } else {
-      for (const call of transactions) this.#calls.fail(call, reason, transactionsUnsupportedError(reason));
+      for (const call of transactions) this.#calls.fail(call, reason, notDoneError(reason, undefined, UPGRADE_REMEDY));
     }
     this.#requestSession(channel);
     return { kind: 'in-progress' };
@@ -100,10 +99,10 @@ export class Handshake {
 
   /**
    * This costs no round trip, while a later probe would hold up all writes until those in flight have been answered.
-   * The level alone is no proof: while disks are full, a connection's first `begin` can fail like a read.
+   * The probe is needed because, while disks are full, a connection's first `begin` can fail like a read.
    */
   #probeInAdvance(channel: Channel<Call>): void {
-    if (channel.hasTransactions || (channel.connection.clusterNotice?.level ?? 0) < PIPELINING_LEVEL) return;
+    if (channel.hasTransactions) return;
     channel.sendControl('begin');
     channel.sendControl('abort');
   }

@@ -38,6 +38,10 @@ const REMEDIES: Record<ErrorReason, string> = {
 const TRANSACTION_LIMITS_REMEDY =
   'Split the transaction. It can have at most 1000 reads and writes, and about limits.itemBytesMax of data.';
 
+/** Ends the response to a command that the cluster does not offer yet. */
+const UPGRADE_UNFINISHED = 'an upgrade is not finished';
+export const UPGRADE_REMEDY = 'Run `raftkv upgrade finish`.';
+
 /** The refusals that are due to the request or its item, rather than to a limit that the cluster has reached. */
 const REFUSAL_REASONS: ReadonlyMap<string, ErrorReason> = new Map([
   [texts.OBJECT_TOO_LARGE, 'TOO_LARGE'],
@@ -51,25 +55,6 @@ export function failureError(code: ErrorCode, { message, reason, remedy }: Failu
 
 export function notDoneError(why: string, reason?: ErrorReason, remedy?: string): RaftkvError {
   return failureError('NOT_DONE', { message: `nothing was changed: ${why}`, reason, remedy }, 'Try again.');
-}
-
-/** In the global registry, because a lock from the ES module build may use a client from the CommonJS build. */
-const TRANSACTIONS_UNSUPPORTED_BRAND = Symbol.for('raftkv.TransactionsUnsupported');
-
-/** The NOT_DONE of a server without transactions. Recognize it with `isTransactionsUnsupported`. */
-export class TransactionsUnsupported extends RaftkvError {
-  constructor(message: string) {
-    super('NOT_DONE', message, 'Finish the upgrade of the cluster. memcached has no transactions.');
-    Object.defineProperty(this, TRANSACTIONS_UNSUPPORTED_BRAND, { value: true });
-  }
-}
-
-export function transactionsUnsupportedError(reason: string): RaftkvError {
-  return new TransactionsUnsupported(`nothing was changed: ${reason}`);
-}
-
-export function isTransactionsUnsupported(error: unknown): boolean {
-  return TRANSACTIONS_UNSUPPORTED_BRAND in Object(error);
 }
 
 export function outcomeUnknownError(why: string, reason?: ErrorReason): RaftkvError {
@@ -114,6 +99,7 @@ export function permissionDeniedError(line: string): RaftkvError {
 export function refusedError(line: string, message = describeReply(line)): RaftkvError {
   if (line === texts.TRANSACTION_TOO_LARGE)
     return failureError('REQUEST_REFUSED', { message, reason: 'TOO_LARGE', remedy: TRANSACTION_LIMITS_REMEDY });
+  if (line.endsWith(UPGRADE_UNFINISHED)) return new RaftkvError('REQUEST_REFUSED', message, UPGRADE_REMEDY);
   const text = line.replace('SERVER_ERROR ', '');
   const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
   return text.startsWith(texts.QUOTA_EXCEEDED_PREFIX)

@@ -60,8 +60,6 @@ interface NodeState {
 export class NodePool {
   readonly settings: ClientSettings;
   readonly endpoints: Endpoints;
-  /** The highest cluster level that a node has reported. A node that lags may report too low a level. */
-  level = 0;
   readonly #clusterCheck: ClusterCheck;
   readonly #healthCheck: HealthCheck;
   readonly #tlsCheck: TlsCheck;
@@ -94,7 +92,6 @@ export class NodePool {
       onMismatch: (error) => this.#reportMisconfiguration(error),
       onForeign: (message) => this.#reportForeign(message),
       onRestore: (node, previousId, id) => {
-        this.level = 0;
         // A frozen node of the previous cluster could otherwise resume, and serve some of the client's calls.
         for (const connection of this.#readyConnections) connection.fail('the cluster was restored');
         this.#notifyObserver((observer) => observer.onRestore?.(node.label, previousId, id));
@@ -197,7 +194,6 @@ export class NodePool {
   ): Connection<Request> {
     const verified: ConnectionEvents<Request> = {
       ...events,
-      needsClusterName: (id) => id !== '' && id !== this.#clusterCheck.clusterId,
       onReady: (cluster) => {
         this.#tlsCheck.recordSuccess();
         this.#stateOf(node).problem = null;
@@ -236,7 +232,6 @@ export class NodePool {
       cluster,
       accept: () => {
         const notice = connection.clusterNotice;
-        this.level = Math.max(this.level, notice?.level ?? 0);
         const hasNewNodes = notice?.id === this.#clusterCheck.clusterId && this.endpoints.learn(notice);
         if (connection.isOpen) onAccepted();
         if (hasNewNodes) for (const listener of this.#listeners) listener.onNodeAvailable?.();

@@ -3,8 +3,8 @@
  * other one, so that clients stay spread out. Each round tries the configured addresses before the learned ones.
  *
  * There are two kinds of backoff. The pool's applies to a node that accepts no connections, and is shared. The one
- * here applies when all nodes in a row have failed this particular user, for example by rejecting a command that they
- * are too old to support, and must not delay the client's other calls.
+ * here applies when all nodes in a row have failed this particular user, for example by rejecting its requests,
+ * and must not delay the client's other calls.
  */
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection, ConnectionEvents } from './connection.ts';

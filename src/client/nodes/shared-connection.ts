@@ -3,22 +3,15 @@
  * routes the node's lines to them, and never reconnects: `shared-streams.ts` does.
  */
 import { RaftkvError } from '../../base/errors.ts';
-import { INVALID_FLAG, TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
+import { TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../memcached/reply-texts.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import {
-  connectionError,
-  describeReply,
-  ERROR_REPLY,
-  isDenial,
-  notDoneError,
-  permissionDeniedError,
-} from './outcomes.ts';
+import { connectionError, describeReply, ERROR_REPLY, isDenial, permissionDeniedError } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { NodeSelector } from './selector.ts';
 import { HEARTBEAT_TIMEOUT_MS, type StreamEvents } from './subscription-stream.ts';
 
-/** Makes a subscription to one key join that key's lock queue, and load only at its turn. It fails without a queue. */
+/** Makes a subscription to one key join that key's lock queue, and load only at its turn. */
 export interface TurnRequest {
   readonly turnMs: number;
   waitedMs(): number;
@@ -55,12 +48,12 @@ interface Member {
   positionCountAtEnd: number;
 }
 
-/** No subscription has this id, so a node answers `NOT_FOUND`, or `ERROR` if it cannot share a connection. */
-export const SHARING_PROBE = 'unfollow 0\r\n';
+/** No subscription has this id, so a node answers `NOT_FOUND`. */
+const SHARING_PROBE = 'unfollow 0\r\n';
 
 export class SharedConnection {
   readonly node: Endpoint;
-  state: 'connecting' | 'sharing' | 'unsupported' = 'connecting';
+  state: 'connecting' | 'sharing' = 'connecting';
   readonly #owner: ConnectionOwner;
   readonly #connection: Connection<string>;
   readonly #members = new Map<SharedStream, Member>();
@@ -70,8 +63,6 @@ export class SharedConnection {
   /** For each unanswered request, the id of the subscription that gets the reply; 0 for none. */
   readonly #requesterIds: number[] = [];
   #lastId = 0;
-  /** False once the node has turned out to be too old. */
-  #hasLockQueues = true;
   /** The subscription whose update is arriving. */
   #updatedId = 0;
   /** The last position in a heartbeat, and how many there have been. */
@@ -96,10 +87,6 @@ export class SharedConnection {
   /** Only in the state `sharing`. */
   add(stream: SharedStream): void {
     const { turn } = stream;
-    if (turn && !this.#hasLockQueues) {
-      stream.onEnded(notDoneError(`${this.node.label} is too old to have lock queues`));
-      return;
-    }
     const member = { id: ++this.#lastId, stream, positionCountAtEnd: Number.POSITIVE_INFINITY };
     this.#members.set(stream, member);
     this.#membersById.set(member.id, member);
@@ -164,8 +151,8 @@ export class SharedConnection {
   }
 
   #handleProbeReply(line: string): void {
-    if (line === 'NOT_FOUND' || line === 'ERROR') {
-      this.state = line === 'ERROR' ? 'unsupported' : 'sharing';
+    if (line === 'NOT_FOUND') {
+      this.state = 'sharing';
       this.#owner.onReady();
     } else this.#connection.fail(describeReply(line));
   }
@@ -185,9 +172,6 @@ export class SharedConnection {
       if (stream === undefined) return;
       this.remove(stream);
       this.#owner.onRefused(stream, describeReply(line));
-    } else if (line === INVALID_FLAG) {
-      this.#hasLockQueues = false;
-      if (stream?.turn) this.add(stream);
     } else if (ERROR_REPLY.test(line)) this.#connection.fail(describeReply(line));
   }
 

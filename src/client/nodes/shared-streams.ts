@@ -1,9 +1,7 @@
 /**
  * Keeps all subscriptions of a client on one connection, and moves them to the next node after every failure.
  *
- * If the node is too old for that or at its limit, a subscription falls back to a connection of its own
- * (`subscription-stream.ts`). The shared connection stays open even to an old node: an upgrade closes it, and the
- * subscriptions return as soon as it reaches a newer node.
+ * If the node is at its limit, a subscription falls back to a connection of its own (`subscription-stream.ts`).
  */
 import type { RaftkvError } from '../../base/errors.ts';
 import { notDoneError, unreachableError } from './outcomes.ts';
@@ -121,12 +119,9 @@ export class SharedStreams {
   }
 
   #place(stream: SharedStream, connection: SharedConnection): void {
-    if (connection.state === 'sharing') {
-      this.#closeFallback(stream);
-      connection.add(stream);
-    } else if (connection.state === 'unsupported') {
-      this.#fallBack(stream, `${connection.node.label} is too old to share a connection between subscriptions`);
-    }
+    if (connection.state !== 'sharing') return;
+    this.#closeFallback(stream);
+    connection.add(stream);
   }
 
   #fallBack(stream: SharedStream, reason: string): void {

@@ -55,7 +55,7 @@ export class IdleTimer {
 }
 
 /**
- * The delay before a subscription that has ended is replaced. The causes last a while, such as an older node or a
+ * The delay before a subscription that has ended is replaced. The causes last a while, such as a limit or a
  * revoked permission, and a client may watch thousands of keys.
  */
 export const RESUBSCRIBE_DELAY_MS = 10_000;

@@ -8,7 +8,7 @@ class Member extends ScriptedNode {
   id = 'aaaa';
   index = 1;
   members = [1, 2, 3];
-  version: 'current' | '0.3.0' | '0.2.0' | 'memcached' = 'current';
+  version: 'current' | '0.3.0' | 'memcached' = 'current';
 
   get calls(): string[] {
     return this.requests.filter((request) => !request.startsWith('stats'));
@@ -28,7 +28,6 @@ class Member extends ScriptedNode {
     if (this.version === 'memcached') return request.startsWith('mn') ? 'MN' : 'ERROR';
     if (request.startsWith('stats raftkv')) return `STAT node_id 1\r\nSTAT cluster ${this.name}\r\nEND`;
     if (!request.startsWith('mn notice')) return super.replyTo(request);
-    if (this.version === '0.2.0' && request.trim() !== 'mn notice') return 'MN';
     return `${this.version === 'current' ? this.#notice : ''}MN ${this.id}`.trim();
   }
 }
@@ -146,14 +145,6 @@ describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) =
     expect(restores).toEqual(['node:2 aaaa bbbb']);
     expect(nodes[1].sockets.size).toBe(0);
   });
-});
-
-it('recognizes its cluster after a rollback to 0.2.0', async () => {
-  const { nodes, call, restores } = await connectTo([1], { members: [1] });
-  nodes[1].version = '0.2.0';
-  nodes[1].disconnect();
-  await call();
-  expect([nodes[1].calls.length, restores]).toEqual([2, []]);
 });
 
 describe('a reused address', () => {

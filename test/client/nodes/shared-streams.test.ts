@@ -1,19 +1,19 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { TOO_MANY_USER_SUBSCRIPTIONS } from '../../../src/memcached/reply-texts.ts';
+import { TOO_MANY_SUBSCRIPTIONS, TOO_MANY_USER_SUBSCRIPTIONS } from '../../../src/memcached/reply-texts.ts';
 import { serveStore } from '../../support/client-port.ts';
 import { converse } from '../../support/text-client.ts';
 import { clientOf } from '../fake-node.ts';
 import { createNetwork, ScriptedNode } from './fake-network.ts';
 
-/** A node that may be too old to share a connection. */
-class VersionedNode extends ScriptedNode {
-  isOld = false;
+/** A node that can be at a subscription limit. */
+class LimitedNode extends ScriptedNode {
+  isFull = false;
   isUserAtLimit = false;
 
   override replyTo(request: string): string | null {
     if (this.isUserAtLimit && /^follow.* I\d/.test(request)) return TOO_MANY_USER_SUBSCRIPTIONS;
-    if (!this.isOld || !/^(un)?follow/.test(request)) return super.replyTo(request);
-    return request.startsWith('follow') ? 'EN h-1' : 'ERROR';
+    if (!this.isFull || !request.startsWith('follow')) return super.replyTo(request);
+    return / I\d/.test(request) ? TOO_MANY_SUBSCRIPTIONS : 'EN h-1';
   }
 
   push(...lines: string[]): void {
@@ -22,7 +22,7 @@ class VersionedNode extends ScriptedNode {
 }
 
 async function createSubscriptions() {
-  const node = new VersionedNode();
+  const node = new LimitedNode();
   const network = createNetwork([node]);
   const stop = new AbortController();
   onTestFinished(() => stop.abort());
@@ -76,16 +76,16 @@ describe('the subscriptions of a client', () => {
     expect(node.requests.slice(-3).map((line) => / P(\S+)/.exec(line)?.[1])).toEqual(['h-5', 'h-6', undefined]);
   });
 
-  it('get connections of their own after a rollback, unless they are optional, and share again after an upgrade', async () => {
+  it('get connections of their own at the limit of a node, unless they are optional, and share again after a failover', async () => {
     const { node, streams, stop, run, statuses } = await createSubscriptions();
-    for (const [isOld, connections] of [
+    for (const [isFull, connections] of [
       [true, 3],
       [false, 1],
     ] as const) {
-      node.isOld = isOld;
+      node.isFull = isFull;
       node.disconnect();
       await run(2000);
-      if (isOld) await expect(streams.followShared('d', stop.signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
+      if (isFull) await expect(streams.followShared('d', stop.signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
       expect([node.sockets.size, ...statuses()]).toEqual([connections, 'connected', 'connected', 'ended']);
     }
   });

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import type { Client, ConnectOptions, Item, RaftkvClient } from '../../../src/client/api.ts';
 import { connect } from '../../../src/client/main.ts';
 import { renewItem } from '../../../src/client/wrappers.ts';
@@ -20,7 +19,6 @@ const INTERVAL_MS = 2_500;
 
 interface Setup {
   readonly roundTripMs?: number;
-  readonly level?: number;
   readonly options?: Partial<ConnectOptions>;
 }
 
@@ -37,13 +35,13 @@ interface Scene {
   nextBatch(): Promise<void>;
 }
 
-async function play(script: (scene: Scene) => Promise<void>, { roundTripMs = 200, level, options }: Setup = {}) {
+async function play(script: (scene: Scene) => Promise<void>, { roundTripMs = 200, options }: Setup = {}) {
   const world = new World(null);
   let result: Promise<void> | undefined;
   await outsideMicrotask(() =>
     withSimulatedPlatform(world, () => {
       const random = new Random(1, 1);
-      const service = startService(world, random, { syncMs: 1, itemBytesMax: 1024, quotas: {}, level });
+      const service = startService(world, random, { syncMs: 1, itemBytesMax: 1024, quotas: {} });
       const process = new SimProcess(world, 100, random.fork(1), [...service.nodes, service.direct]);
       const renewals: string[][] = [];
       let onBatch = () => {};
@@ -273,14 +271,3 @@ it('closing the client while renewals wait leaves no timer, and sends none of th
     expect({ lost: lost(), renewals: renewals.length }).toEqual({ lost: keys, renewals: 32 });
     expect([...process.libraryTimers]).toEqual([]);
   }));
-
-it('locks are rewritten in a cluster without transactions', () =>
-  play(
-    async ({ store, service, wait }) => {
-      const keys = keysOf(200);
-      const lost = await lockAll(store, keys);
-      await wait(5 * INTERVAL_MS);
-      expect({ lost: lost(), missing: missingFrom(service, keys) }).toEqual({ lost: [], missing: [] });
-    },
-    { level: FIRST_LEVEL },
-  ));

@@ -25,8 +25,6 @@ interface Settings {
   readonly syncMs: number;
   readonly itemBytesMax: number;
   readonly quotas: Record<string, number>;
-  /** The cluster level; the highest by default. */
-  readonly level?: number | undefined;
 }
 
 export interface Service {
@@ -60,8 +58,8 @@ class DelayedReplica extends FakeReplica {
   readonly #process: Incarnation;
   readonly #syncMs: number;
 
-  constructor(process: Incarnation, { syncMs, itemBytesMax, level }: Settings) {
-    super({ clock: process.clock, longWorkClock: process.clock, itemBytesMax, ...(level && { level }) });
+  constructor(process: Incarnation, { syncMs, itemBytesMax }: Settings) {
+    super({ clock: process.clock, longWorkClock: process.clock, itemBytesMax });
     this.hold = true;
     this.#process = process;
     this.#syncMs = syncMs;

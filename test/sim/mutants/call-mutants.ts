@@ -11,15 +11,6 @@ export const callMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'sum-overtaken',
-    fault: 'lets later calls overtake a commit that has to create a counter, as 0.4.0 did',
-    file: 'client/sums.ts',
-    within: 'encode',
-    find: 'this.#sender.level >= PIPELINING_LEVEL',
-    replace: 'this.#sender.level < 0',
-    applications: true,
-  },
-  {
     name: 'unawaited-operation-overtaken',
     fault: 'lets later calls overtake a commit that waits for an unawaited add or incr, as 0.4.0 did',
     file: 'client/attempt.ts',
@@ -97,9 +88,9 @@ export const callMutants: readonly Mutant[] = [
   },
   {
     name: 'sum-conflict-reported-as-commit',
-    fault: 'reports success when a transaction with sums has a stale read',
+    fault: 'reports success when a transaction of several keys has a stale read',
     file: 'client/attempt.ts',
-    within: '#commitWithSums',
+    within: '#commitAll',
     find: 'return outcome.isCommitted;',
     replace: 'return true;',
     applications: true,
@@ -365,8 +356,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'spends round trips on each switch between update and other calls, as 0.5.0 did',
     file: 'client/update-round.ts',
     within: '#mayPipeline',
-    find: 'level >= PIPELINING_LEVEL',
-    replace: 'level < 0',
+    find: 'this.#sender.hasSession',
+    replace: 'false',
     applications: true,
   },
   {

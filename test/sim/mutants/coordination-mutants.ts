@@ -80,9 +80,9 @@ export const coordinationMutants: readonly Mutant[] = [
     fault: 'keeps the old cas unique of an item that a renewal has rewritten',
     file: 'client/wrappers.ts',
     within: 'renewItem',
-    find: 'isTouched ? unique : readUniqueOf(client, key, value)',
+    find: 'isTouch ? unique : readUniqueOf(client, key, value)',
     replace: 'unique',
-    test: 'test/client/renewal.test.ts',
+    test: 'test/coordination/lock.test.ts',
   },
   {
     name: 'failed-renewal-waits-interval',

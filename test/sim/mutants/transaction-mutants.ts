@@ -47,13 +47,4 @@ export const transactionMutants: readonly Mutant[] = [
     replace: 'growthBytes = this.#classicCommands.preparedGrowthBytes;',
     test: 'test/kv/transactions.test.ts',
   },
-  {
-    name: 'sum-overwrites-new-counter',
-    fault: 'creates a missing counter unconditionally, which loses the sum of a client that created it first',
-    file: 'client/sums.ts',
-    within: 'encode',
-    find: 'null,',
-    replace: 'undefined,',
-    test: 'test/client/sum.test.ts',
-  },
 ];

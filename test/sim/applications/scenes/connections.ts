@@ -1,5 +1,4 @@
 import { connect, type RaftkvClient } from '../../../../src/client/main.ts';
-import { lock } from '../../../../src/coordination/main.ts';
 import { CLUSTER_HOST } from '../link.ts';
 import { ALL_NODES, outcomeOf, range, type Scene, type Scripts } from './scene.ts';
 
@@ -139,24 +138,6 @@ export const connectionScripts: Scripts = {
     s.equal('the node', await nodeOf(s, store), 2);
     s.disconnect([1, 2]);
     await s.ends('a call that only the removed member could serve', store.get('a'), 'NOT_DONE');
-  },
-
-  async 'locks, updates and mirrors work on nodes without transactions or shared subscriptions'(s) {
-    const { store } = s;
-    s.link.hideCommand('(begin|unfollow)');
-    const [mirror, held] = await Promise.all([store.followJson('a'), lock(store, 'lock', { ttlSeconds: 1 })]);
-    await store.update('a', () => '1');
-    await store.transact(({ incr }) => incr('a'));
-    await s.ends(
-      'a transaction on two keys',
-      store.transact(async ({ set }) => [set('a', '5'), set('b', '5')]),
-      'NOT_DONE',
-    );
-    s.disconnect();
-    await s.sleep(1_100);
-    await store.incr('a');
-    await Promise.all([mirror.current(), held.release()]);
-    s.equal('the mirror and the signal', [mirror.items.get('a'), held.signal.aborted], [3, false]);
   },
 
   async 'an idle client reopens one connection'(s) {
