@@ -5,7 +5,7 @@ import { Random } from '../../support/random.ts';
 /** The build under test. */
 export const CANDIDATE = 'candidate';
 /** The last release. Saved fleets do not name its version, so they stay valid after the next. */
-export const RELEASED = 'released';
+const RELEASED = 'released';
 export const BUILDS = [RELEASED, CANDIDATE] as const;
 
 /** `members.ts` has the requests. */
