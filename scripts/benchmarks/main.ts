@@ -5,22 +5,16 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { archive } from './archive.ts';
 import type { Size } from './benchmark.ts';
 import { browsing } from './browsing.ts';
 import { clientFailover } from './client-failover.ts';
-import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
-import { clusterRestart } from './cluster-restart.ts';
 import { costs } from './costs.ts';
 import { flood } from './flood.ts';
-import { idleClients } from './idle-clients.ts';
 import { manyClients } from './many-clients.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { requestIds } from './request-ids.ts';
 import { largeStore, snapshots } from './storage.ts';
-import { subscriptions } from './subscriptions.ts';
 import { undo } from './undo.ts';
-import { exportAndImport, usage } from './usage.ts';
 
 const RAFTKV = join(import.meta.dirname, '../../bin/raftkv.js');
 
@@ -31,14 +25,7 @@ interface Benchmark {
 }
 
 const BENCHMARKS: readonly Benchmark[] = [
-  { name: 'hostile-clients', summary: 'latency beside clients that hog memory or CPU time', run: hostileClients },
-  { name: 'noisy-neighbors', summary: 'latency beside idle, slow and reconnecting clients', run: noisyNeighbors },
   { name: 'flood', summary: 'latency beside 900 connections that pipeline writes or reads', run: flood },
-  {
-    name: 'mass-disconnect',
-    summary: 'latency while 10,000 connections end, against a bare server',
-    run: massDisconnect,
-  },
   { name: 'costly-commands', summary: 'latency during bursts of small commands on a large value', run: costlyCommands },
   { name: 'large-values', summary: 'latency beside a stream of values of up to 8 MiB', run: largeValues },
   { name: 'mass-expiry', summary: 'latency while many items expire at the same moment', run: massExpiry },
@@ -49,16 +36,10 @@ const BENCHMARKS: readonly Benchmark[] = [
     summary: 'the pause that the client library sees when nodes die or freeze',
     run: clientFailover,
   },
-  { name: 'idle-clients', summary: 'what idle ephemeral keys and subscriptions cost', run: idleClients },
-  { name: 'subscriptions', summary: 'the cost of many subscriptions, and latency beside a copy', run: subscriptions },
   { name: 'many-clients', summary: '10,000 library clients while nodes freeze and die', run: manyClients },
-  { name: 'cluster-restart', summary: '1,000 mutual-TLS clients while all nodes restart', run: clusterRestart },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
-  { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },
-  { name: 'export-import', summary: 'time and memory of raftkv export and raftkv import', run: exportAndImport },
   { name: 'undo', summary: 'time and memory of undoing a flush', run: undo },
-  { name: 'archive', summary: 'what the archiver costs, and whether it keeps up', run: archive },
   { name: 'browsing', summary: 'opening a folder and listing the locks of a large store', run: browsing },
   { name: 'request-ids', summary: 'HTTP writes with and without an ID, and the cost of the records', run: requestIds },
   { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },

@@ -1,7 +1,6 @@
-/** One process of `many-clients` or `cluster-restart`. It responds to each message from its parent with a report. */
+/** One process of `many-clients`. It responds to each message from its parent with a report. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type * as Library from '../../src/client/main.ts';
-import { observeTlsSockets, type SocketReport } from './tls-sockets.ts';
 
 export interface Workload {
   readonly options: Library.ClientOptions;
@@ -11,24 +10,17 @@ export interface Workload {
 }
 
 /** The calls that have ended since the previous report. */
-interface Calls {
+export interface Report {
   readonly latenciesMs: number[];
   readonly errors: string[];
   /** The counter values that the calls returned. */
   readonly counts: number[];
 }
 
-export interface Report extends Calls, SocketReport {
-  /** The clients whose latest call failed, or that have not completed one yet. */
-  readonly unserved: number;
-}
-
-const reportSockets = observeTlsSockets();
 const { connect }: typeof Library = await import(new URL('../../dist/library.js', import.meta.url).href);
 const { options, clients, intervalMs }: Workload = JSON.parse(process.argv[2] ?? '');
-let report: Calls = { latenciesMs: [], errors: [], counts: [] };
+let report: Report = { latenciesMs: [], errors: [], counts: [] };
 let isStopping = false;
-const served = new Set<unknown>();
 const pendingCalls = new Set<Promise<unknown>>();
 
 async function runClient(): Promise<void> {
@@ -37,14 +29,8 @@ async function runClient(): Promise<void> {
   while (!isStopping) {
     const startMs = performance.now();
     const call = client.incr('counter').then(
-      (count) => {
-        report.counts.push(Number(count));
-        served.add(client);
-      },
-      (error) => {
-        report.errors.push(String(error));
-        served.delete(client);
-      },
+      (count) => report.counts.push(Number(count)),
+      (error) => report.errors.push(String(error)),
     );
     pendingCalls.add(call);
     await call;
@@ -61,6 +47,6 @@ process.on('disconnect', () => process.exit());
 process.on('message', async (message) => {
   isStopping = message === 'stop';
   await Promise.all(pendingCalls);
-  process.send?.({ ...report, ...reportSockets(), unserved: clients - served.size } satisfies Report);
+  process.send?.(report);
   report = { latenciesMs: [], errors: [], counts: [] };
 });

@@ -46,10 +46,10 @@ export async function manyClients(size: Size): Promise<void> {
 }
 
 /** Returns each process's report, once the calls that are pending now have ended. */
-export type Collect = (message: 'report' | 'stop') => Promise<Report[]>;
+type Collect = (message: 'report' | 'stop') => Promise<Report[]>;
 
 /** Divides the workload's clients among several processes. */
-export async function withApplications(workload: Workload, use: (collect: Collect) => Promise<void>): Promise<void> {
+async function withApplications(workload: Workload, use: (collect: Collect) => Promise<void>): Promise<void> {
   const share = JSON.stringify({ ...workload, clients: workload.clients / PROCESSES });
   const applications = Array.from({ length: PROCESSES }, () => fork(APPLICATION, [share]));
   try {
