@@ -10,7 +10,7 @@ import { lostNames, type Names } from './names.ts';
  *   types/      each distinct set of the library's types, named after its first release
  *   programs/   applications that use the library's exports, named likewise
  *
- * Edit it only for a correction that the changelog lists.
+ * Edit it only for a correction that the changelog lists. Delete a file once a later one covers it.
  */
 export const PARTS = ['commands', 'protocol', 'cluster', 'tools'] as const;
 type Part = (typeof PARTS)[number];

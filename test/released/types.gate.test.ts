@@ -17,16 +17,13 @@ const EXTENSIBLE = ['RaftkvClient', 'TransactionContext', 'Subscription'];
 
 /** Returns the paths of the changes that can break an application. */
 function breakingChanges(released: TypeNames, today: TypeNames): string[] {
-  const changed = Object.keys(released).filter((path) => normalized(released[path]) !== normalized(today[path]));
+  const changed = Object.keys(released).filter((path) => released[path] !== today[path]);
   const ownerOf = (path: string) => path.replace(/\.?[^.]*$/, '');
   const owners = new Set(Object.keys(released).map(ownerOf));
   for (const owner of ['', ...EXTENSIBLE]) owners.delete(owner);
   const required = Object.keys(today).filter((path) => !(path in released) && !today[path]?.startsWith('?'));
   return [...changed, ...required.filter((path) => owners.has(ownerOf(path)))];
 }
-
-/** `AnyValue` changes only TypeScript's check for likely mistakes, and not what a wrapper receives. */
-const normalized = (type = '') => type.replaceAll('CallOptionsOrIgnored', 'CallOptions').replaceAll('AnyValue & ', '');
 
 let current: TypeNames;
 beforeAll(() => {
