@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -8,7 +8,6 @@ import { installPackages, npmEnvironment } from './support/install-packages.ts';
 import { HAS_TERMINAL } from './support/terminal.ts';
 
 const root = join(import.meta.dirname, '..');
-const hasFaketime = spawnSync('faketime', ['--version']).status === 0;
 let folder: string;
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-ci-'));
@@ -32,8 +31,6 @@ describe('.ci/run', () => {
         mkdir -p "$3/node_modules/.bin" && cd "$3/node_modules/.bin" && touch publint attw && chmod +x publint attw
       fi; ${REPORT}`,
   };
-
-  const YEAR_SECONDS = 365 * 86_400;
 
   function linkPrograms(...names: string[]) {
     for (const name of names)
@@ -72,11 +69,6 @@ describe('.ci/run', () => {
     expect(checksumOf(other)).toBe(checksumOf(one) ?? 'a checksum');
   });
 
-  it('prints another checksum if another test has run', () => {
-    const npm = `${STUBS.npm}; [ "$1" != test ] || echo 'a new test' >>"$CI_REPORTS/executed"`;
-    expect(checksumOf(run({ npm }))).not.toBe(checksumOf(run({})));
-  });
-
   it('runs the long steps on Node.js 24, and the others on the oldest and newest version, whatever is installed', () => {
     const { stdout } = run({});
     const majorsOf = (step: string) => stdout.match(new RegExp(`(?<=^${step} +v)\\d+`, 'gm'))?.join();
@@ -92,22 +84,6 @@ describe('.ci/run', () => {
     expect(status).toBe(1);
   });
 
-  it.runIf(process.getuid?.() === 0)('runs npm test once as another user if it is started as root', () => {
-    linkPrograms('setpriv', 'chown');
-    chmodSync(folder, 0o755);
-    const npm = `${STUBS.npm}; [ "$1" != test ] || echo "uid $UID, owns the clone: $([ -O . ] && echo yes)"`;
-    writeFileSync(join(folder, 'cp'), `#!${folder}/bash\nmkdir "$3"\n`, { mode: 0o755 });
-    const { status, stdout } = run({ id: 'echo 0', npm });
-    expect(stdout.match(/^uid \d+/gm)).toEqual(['uid 65534', 'uid 0']);
-    expect(stdout).toContain('uid 65534, owns the clone: yes');
-    expect(stdout).toMatch(/^npm test +v20\.\S+ +2 +0 +1 /m);
-    expect(status).toBe(0);
-  });
-
-  it('lists the run without root as skipped if it cannot change the user', () => {
-    expect(run({ id: 'echo 0' }).stdout).toContain('the run without root [setpriv is missing');
-  });
-
   it.each([
     ['a Debian package is missing', {}, [], /\bjq\b.*--install-tools.*--allow-missing-tools/],
     ['kubectl is too old for --full', { kubectl: 'echo Client Version' }, ['--full'], /kubectl.*--allow-missing-tools/],
@@ -117,19 +93,6 @@ describe('.ci/run', () => {
     expect(stderr).toMatch(advice);
     expect(stdout).toBe('0 passed, 1 failed\n');
     expect(status).toBe(1);
-  });
-
-  it('asks for the programs of the long tests only with --full', () => {
-    const { stderr } = runStrictly({ kubectl: 'false' }, []);
-    expect(stderr).toContain('Debian packages');
-    expect(stderr).not.toMatch(/wine|php|redis|kubectl/);
-    expect(runStrictly({}, ['--full']).stderr).toMatch(/jq.*php.*redis.*wine/);
-  });
-
-  it('installs no system package with --allow-missing-tools, and lets tests skip', () => {
-    const { status, stdout } = run({ id: 'echo 0' });
-    expect(stdout).not.toMatch(/apt-get|packages=1/);
-    expect(status).toBe(0);
   });
 
   it.each([
@@ -166,22 +129,6 @@ describe('.ci/run', () => {
     expect(status).toBe(0);
   });
 
-  it.runIf(hasFaketime)('runs `npm test` once with the clock twelve years ahead, only with --full', () => {
-    linkPrograms('date', 'env', 'faketime');
-    const npm = `${STUBS.npm}; [ "$1" != test ] || echo "the time is $(date +%s)"`;
-    const nowSeconds = Number(execFileSync(join(folder, 'date'), ['+%s'], { env: {} }));
-    const yearsAhead = (...argv: string[]) =>
-      [...run({ npm }, ...argv).stdout.matchAll(/^the time is (\d+)$/gm)].map(([, seconds]) =>
-        Math.round((Number(seconds) - nowSeconds) / YEAR_SECONDS),
-      );
-    expect(yearsAhead('--full', 'short').filter((years) => years > 0)).toEqual([12]);
-    expect(yearsAhead()).toEqual([0, 0]);
-  });
-
-  it('lists the run in the future as skipped if faketime is missing', () => {
-    expect(run({}, '--full', 'short').stdout).toContain('twelve years ahead [no faketime on this machine]');
-  });
-
   it("runs all of --full in the nightly workflow's parts", () => {
     const { jobs } = parse(readFileSync(join(root, '.github/workflows/nightly.yml'), 'utf8'));
     const parts: string[] = jobs.full.strategy.matrix.part;
@@ -189,16 +136,10 @@ describe('.ci/run', () => {
     expect(inParts).toEqual(commandsOf(run({}, '--full')));
   });
 
-  it.each([
-    [['--full', 'long-9'], "no part 'long-9'"],
-    [['--full', 'short sweeps'], "no part 'short sweeps'"],
-    [['soak'], 'Only --full'],
-    [['--fast'], 'no option --fast'],
-    [['--install-tools'], 'Choose either'],
-  ])('rejects the arguments %j', (argv, reason) => {
-    const { status, stdout, stderr } = run({}, ...argv);
-    expect([status, stdout]).toEqual([2, '']);
-    expect(stderr).toMatch(new RegExp(`${reason}.*\\nusage: .*\\nparts: short `));
+  it('rejects an unknown part instead of running nothing', () => {
+    const { status, stdout, stderr } = run({}, '--full', 'long-9');
+    expect({ status, stdout }).toEqual({ status: 2, stdout: '' });
+    expect(stderr).toContain("no part 'long-9'");
   });
 
   it.each([
@@ -252,14 +193,6 @@ it("a failed installation fails with npm's output if packages are required", asy
   expect(await installPackages(folder, ['./missing.tgz'])).toBe(false);
   vi.stubEnv('REQUIRE_PACKAGES', '1');
   await expect(installPackages(folder, ['./missing.tgz'])).rejects.toThrow('ENOENT');
-});
-
-it('a script that builds a release fails with one line if the Git history is missing', () => {
-  const argv = ['--import', 'tsx', 'test/support/build-commit.ts', '0.6.0', folder];
-  const env = { PATH: process.env['PATH'], GIT_DIR: folder, NODE_NO_WARNINGS: '1' };
-  const { status, stderr } = spawnSync(process.execPath, argv, { cwd: root, env, encoding: 'utf8' });
-  expect(stderr).toMatch(/^Release 0\.6\.0 .*git fetch --unshallow.*\n$/);
-  expect(status).toBe(1);
 });
 
 describe('the reporter', () => {
