@@ -8,9 +8,10 @@ import { git, gitOrEmpty, ROOT, run } from './commands.ts';
 import { prepareRelease, recordSubject, tarballOf } from './prepare.ts';
 
 const DESCRIPTION = `Sets the version in a temporary clone, packs it, runs the quick start on the
-package, and records the release's interface and data. Only then does it add
-two commits and a tag to this checkout. It never pushes or publishes.
-After an interruption, run it again. See docs/internals/releasing.md.`;
+package, and records the release's interface, and its data if a format changed.
+Only then does it add two commits and a tag to this checkout. It never pushes
+or publishes. After an interruption, run it again.
+See docs/internals/releasing.md.`;
 
 /** The processes of an interrupted step may still be writing to the clone. */
 const REMOVAL_RETRIES = 10;

@@ -1,6 +1,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
+import { LAST_RELEASE } from '../../test/support/releases.ts';
 import { gitIdentity } from './checks.ts';
 import { ENVIRONMENT, git, ROOT, run } from './commands.ts';
 
@@ -10,6 +11,12 @@ export const tarballOf = (version: string) => `build/raftkv-${version}.tgz`;
 const versionAfter = (version: string) => version.replace(/\d+$/, (last) => `${Number(last) + 1}`);
 
 export const recordSubject = (version: string) => `Record ${version}, and move to ${versionAfter(version)}`;
+
+/** Whether the checkout has a cluster level, or a version of a format, that no release has written. */
+function hasNewFormat(checkout: string): boolean {
+  const samples = readFileSync(join(checkout, 'test/fixtures/bytes.txt'), 'utf8');
+  return highestSupportedLevel() > LAST_RELEASE.level || /^== (?!.*, released with )/m.test(samples);
+}
 
 /**
  * Clones the checkout into the empty directory `clone`, and makes two commits there: the release, and its record, which
@@ -48,13 +55,16 @@ export async function prepareRelease(version: string, clone: string, signal: Abo
   await step('npx', 'tsx', 'scripts/release/quick-start.ts', tarball);
 
   await step('npx', 'tsx', 'test/released/freeze.ts', version);
-  await step('npx', 'tsx', 'test/fixtures/record.ts', commit);
+  const recordsData = hasNewFormat(clone);
+  if (recordsData) {
+    await step('npx', 'tsx', 'test/fixtures/record.ts', commit);
+    await step('npx', 'biome', 'format', '--write', 'test/fixtures');
+  }
   const entry = `{ version: '${version}', commit: '${commit}', level: ${highestSupportedLevel()} }`;
   edit('test/support/releases.ts', /^\] as const;/m, `  ${entry},\n$&`);
   edit('CHANGELOG.md', /^## /m, '## Unreleased\n\n$&');
-  await step('npx', 'biome', 'format', '--write', 'test/fixtures');
   await commitVersion(versionAfter(version), recordSubject(version));
-  await step('npx', 'vitest', 'run', 'test/fixtures/data.gate.test.ts', '-t', version);
+  if (recordsData) await step('npx', 'vitest', 'run', 'test/fixtures/data.gate.test.ts', '-t', version);
 
   cpSync(join(clone, tarball), join(ROOT, tarball));
   return commit;

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { highestSupportedLevel } from '../../src/base/versions.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 
@@ -12,18 +13,20 @@ const STUB = `#!/bin/sh
 case "$*" in
   version*) echo $2 > version ;;
   pack*) mkdir build && git describe --always --dirty --abbrev=40 --exclude='*' > build/raftkv-$(cat version).tgz ;;
-  *record.ts*) echo $3 > recorded && cd ~/repository && eval "$WHILE_RECORDING" ;;
+  *record.ts*) echo $3 > recorded ;;
+  *freeze.ts*) cd ~/repository && eval "$WHILE_RECORDING" ;;
 esac`;
 
 const SETUP = `git init -qb main && git config user.name Ada && git config user.email ada@example.com
-mkdir -p scripts test/support test/explore/open test/explore/known deploy/kubernetes deploy/systemd
+mkdir -p scripts test/fixtures test/support test/explore/open test/explore/known deploy/kubernetes deploy/systemd
 cp -r "$ROOT/scripts/release" scripts && cp "$ROOT/.gitignore" "$ROOT/package.json" .
 ln -s "$ROOT/node_modules" "$ROOT/src" .
 echo 'newTag: 1.9.0' > deploy/kubernetes/kustomization.yaml
 printf '## Unreleased\n\n- A fix.\n\n## 1.9.0\n\n- A feature.\n' > CHANGELOG.md
+echo '== log 2, released with 1a2b3c4d' > test/fixtures/bytes.txt
 touch test/explore/known/harmless.json
 git add . && git commit -qm First
-sed "/^  { version/d; /^] as const/i { version: '1.9.0', commit: '$(git rev-parse HEAD)' }," \
+sed "/^  { version/d; /^] as const/i { version: '1.9.0', commit: '$(git rev-parse HEAD)', level: ${highestSupportedLevel()} }," \
   "$ROOT/test/support/releases.ts" > test/support/releases.ts
 git add . && git commit -qm Second`;
 
@@ -69,10 +72,24 @@ function expectRelease(version: string, next: string, whileRecording = ''): void
   const { stdout, stderr } = release(version, whileRecording);
   expect(stdout, stderr).toContain(`git push --atomic origin HEAD v${version}`);
   const tagged = sh(`git rev-parse v${version}^{commit}`);
-  expect(sh(`cat build/raftkv-${version}.tgz recorded`)).toBe(`${tagged}\n${tagged.slice(0, 8)}`);
+  expect(sh(`cat build/raftkv-${version}.tgz`)).toBe(tagged);
   expect(sh(`git show ${tagged}:version; cat deploy/kubernetes/*`)).toBe(`${version}\nnewTag: ${next}`);
   expect(sh('head -3 CHANGELOG.md')).toBe(`## Unreleased\n\n## ${version}`);
 }
+
+it('records no data if no format has changed', () => {
+  expectRelease('1.10.0', '1.10.1');
+  expect(sh('git ls-files recorded')).toBe('');
+});
+
+it.each([
+  ['a new version of a format', "echo '== log 3' >> test/fixtures/bytes.txt"],
+  ['a new cluster level', "sed -i -E 's/level: [0-9]+/level: 1/' test/support/releases.ts"],
+])('records the data of a release with %s', (_, change) => {
+  sh(`${change}; git commit -qam Change`);
+  expectRelease('1.10.0', '1.10.1');
+  expect(sh('cat recorded')).toBe(sh('git rev-parse --short=8 v1.10.0^{commit}'));
+});
 
 it('refuses a malformed or old version', () => {
   expectRefusal('v2.0', 'not a version');
