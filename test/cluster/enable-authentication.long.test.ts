@@ -5,6 +5,7 @@ import { connect } from '../../src/client/main.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { newClient } from '../support/client-port.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
+import { LAST_RELEASE } from '../support/releases.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 
 /** Follows docs/guides/security.md, "Enable authentication on a running cluster". */
@@ -27,8 +28,7 @@ function addAuthFile(cluster: Cluster): void {
 
 it.each([
   ['this version', undefined],
-  ['version 0.2.0', '0.2.0'],
-  ['version 0.1.0', '0.1.0'],
+  ['the last release', LAST_RELEASE.version],
 ] as const)('enables authentication on nodes of %s without an outage or a stored password', async (_, version) => {
   const binary = version === undefined ? undefined : join(await builtRelease(version), 'bin/raftkv.js');
   const cluster = await startCluster({ program: () => binary });
@@ -38,11 +38,7 @@ it.each([
   let isDone = false;
   const writeUntilDone = async () => {
     for (let n = 1; !isDone; n++) {
-      const write = () => store.set(`n${n}`, `${n}`);
-      // Version 0.1.0 has no sessions, and a stopping node may close the connection while a write is on its way.
-      await write().catch((error) =>
-        version === '0.1.0' && error.code === 'OUTCOME_UNKNOWN' ? write() : Promise.reject(error),
-      );
+      await store.set(`n${n}`, `${n}`);
       expect(await store.get(`n${n}`)).toBe(`${n}`);
     }
   };

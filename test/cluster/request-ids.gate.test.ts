@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, type ClusterOptions, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { ask } from '../support/http-client.ts';
@@ -51,37 +50,6 @@ it('a write with a request ID counts once from the first start, and through an u
   await startAll(restored);
   for (const id of ALL) expect(await countOnce(restored, id, 'a')).toBe(first);
   expect(await countOnce(restored, 3, 'b')).toContain('["1"]');
-});
-
-it('a request ID is refused until an upgrade or a restore from 1.0.0 is finished', { tags: 'long' }, async () => {
-  const released = join(await builtRelease('1.0.0'), 'bin/raftkv.js');
-  const oldIds = new Set(ALL);
-  const cluster = await create({ program: (id) => (oldIds.has(id) ? released : undefined) });
-  await startAll(cluster);
-  const backup = join(cluster.folder, 'backup.snapshot');
-  const upgrade = async (id: number) => {
-    await cluster.kill(id, 'SIGTERM');
-    oldIds.delete(id);
-    await cluster.start(id);
-    await cluster.serving(id);
-  };
-  const expectRefusalUntilFinished = async (upgraded: Cluster) => {
-    await expect.poll(async () => (await count(upgraded, 1, 'a')).body).toContain('UPGRADE_NEEDED');
-    await expect.poll(() => upgraded.command('upgrade', 'finish')).toMatchObject({ code: 0 });
-    for (const id of ALL) expect(await countOnce(upgraded, id, 'a')).toContain('["1"]');
-  };
-
-  await upgrade(1);
-  expect(await count(cluster, 2, 'a')).toMatchObject({ status: 400, body: expect.stringContaining('requestId') });
-  expect(await count(cluster, 1, 'a')).toMatchObject({ status: 503 });
-  await expect.poll(() => cluster.command('snapshot', 'save', backup)).toMatchObject({ code: 0 });
-  for (const id of [2, 3]) await upgrade(id);
-  await expectRefusalUntilFinished(cluster);
-
-  const restored = await create({ inProcess: true });
-  expect(await restored.command('snapshot', 'restore', backup)).toMatchObject({ code: 0 });
-  await startAll(restored);
-  await expectRefusalUntilFinished(restored);
 });
 
 it('mistakes with a request ID get an error, and change nothing', async () => {

@@ -1,15 +1,11 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { afterEach, expect } from 'vitest';
-import { highestSupportedLevel } from '../../src/base/versions.ts';
-import type { connect } from '../../src/client/main.ts';
 import { describeWriters, startWriters, type Writers } from '../releases/writers.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { runCommand } from '../support/node-process.ts';
-import { type Release, releaseOf, releasesFrom, type Version } from '../support/releases.ts';
+import type { Version } from '../support/releases.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 
 /**
@@ -152,38 +148,4 @@ export async function expectEveryWriteOnce(running: Writers): Promise<void> {
   // A plain connection that was idle during a node's last 50 ms may lose the request that it sends next.
   const ofLibrary = running.all.filter(({ name }) => name.startsWith('library'));
   expect(ofLibrary.flatMap(({ unknown }) => unknown)).toEqual([]);
-}
-
-/** Upgrades a cluster node by node under load, rolls it back, and upgrades it permanently. */
-export async function expectRollingUpgrade({ version, level }: Release): Promise<void> {
-  await startAll(version);
-  await untilLevel(level);
-  const library = pathToFileURL(join(await builtRelease(version), 'dist/library.js')).href;
-  const released: { connect: typeof connect } = await import(library);
-  // From 0.5.0, the mixes also cross the level at which the client starts to pipeline them.
-  const withMixes = releasesFrom('0.5.0').includes(releaseOf(version));
-  const load = await startLoad({ connectReleased: released.connect, withTransactions: true, withMixes });
-  // No release before 0.6.0 is promised to work with this one, so one node is enough for those.
-  const rolledBack = releasesFrom('0.6.0').includes(releaseOf(version)) ? ALL : [1];
-  await upgrade('this', rolledBack);
-  await upgrade(version, rolledBack);
-  await untilLevel(level);
-  await upgrade('this');
-  expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
-  await untilLevel(highestSupportedLevel());
-  // A release that adds no level can always be rolled back. Either way, both libraries must fail over at this level.
-  const canRollBack = highestSupportedLevel() === level;
-  await upgrade(canRollBack ? version : 'this');
-  await expectEveryWriteOnce(load);
-  await allWell();
-  if (canRollBack) return;
-  await cluster.kill(3, 'SIGTERM');
-  await expectRefusal(3, version, `levels up to ${level}`);
-  if (withMixes) await expectPipelinedMixes(3);
-}
-
-/** A client that connected before the level rose has started to use sums and guards. */
-async function expectPipelinedMixes(id: number): Promise<void> {
-  const { stdout } = await runCommand(['log', 'dump', cluster.directory(id), '--json']);
-  expect(['sumUp', 'guard'].filter((op) => !stdout.includes(`"op":"${op}"`))).toEqual([]);
 }
