@@ -1,10 +1,10 @@
-import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { startLoad } from '../support/load.ts';
-import { mountMemory, mountSkipReason, unmountAll } from '../support/mounts.ts';
+import { fillFileSystem, mountMemory, mountSkipReason, unmountAll } from '../support/mounts.ts';
 import { findMismatches } from '../support/stored-data.ts';
 
 /**
@@ -43,22 +43,7 @@ afterAll(async () => {
   if (disks !== undefined) rmSync(disks, { recursive: true, force: true });
 });
 
-/** Fills the node's disk to the last byte. */
-function fillDisk(id: number): void {
-  const file = openSync(ballastOf(id), 'w');
-  try {
-    for (let size = MIB; size >= 4096; ) {
-      try {
-        writeSync(file, Buffer.alloc(size));
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
-        size /= 2;
-      }
-    }
-  } finally {
-    closeSync(file);
-  }
-}
+const fillDisk = (id: number) => fillFileSystem(ballastOf(id));
 
 function makeRoom(id: number): void {
   rmSync(ballastOf(id));

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmdirSync } from 'node:fs';
+import { closeSync, mkdirSync, mkdtempSync, openSync, rmdirSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -17,6 +17,23 @@ export function mountMemory(folder: string, options: string): void {
   mkdirSync(folder, { recursive: true });
   runQuietly('mount', '-t', 'tmpfs', '-o', options, 'raftkv-test', folder);
   mounted.add(folder);
+}
+
+/** Creates the file `ballast`, which takes all the free space of its file system. */
+export function fillFileSystem(ballast: string): void {
+  const file = openSync(ballast, 'w');
+  try {
+    for (let size = 1024 * 1024; size >= 4096; ) {
+      try {
+        writeSync(file, Buffer.alloc(size));
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
+        size /= 2;
+      }
+    }
+  } finally {
+    closeSync(file);
+  }
 }
 
 export function unmountAll(): void {
