@@ -11,11 +11,9 @@ import { startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { ask } from '../support/http-client.ts';
 import { HTTP_PROXIES, type HttpProxy, spawnProxy } from '../support/http-proxies.ts';
 import { hasPython, runPython } from '../support/python.ts';
-import { requireCommit } from '../support/releases.ts';
+import { LAST_RELEASE, requireCommit } from '../support/releases.ts';
 
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 45_000);
-/** 1.1.0, whose examples/raftkv.py applications have copied. */
-const RELEASE = '1.1.0';
 /** Less than three attempts that each wait for a node's `requestTimeoutMs`. */
 const OUTAGE_MS_MAX = 29_000;
 /** Longer than either proxy waits for a single item. */
@@ -86,7 +84,7 @@ for (const proxy of HTTP_PROXIES)
       ['leader', 'partitioned'],
     ])("keeps Python's locks while a %s is %s", async (role, fault) => {
       const { cluster, startProxy } = await startNodes(proxy, { partitionable: fault === 'partitioned' });
-      const file = `${requireCommit(RELEASE)}:examples/raftkv.py`;
+      const file = `${requireCommit(LAST_RELEASE.version)}:examples/raftkv.py`;
       const released = execFileSync('git', ['show', file], { cwd: import.meta.dirname });
       writeFileSync(join(cluster.folder, 'released.py'), released);
       const runs = [];

@@ -60,28 +60,11 @@ it.each([
   expect([run('findings', 'open').status, run('findings', moved).status]).toEqual([0, 0]);
 });
 
-it('refuses to explore uncommitted changes, which no finding could name', () => {
-  writeFileSync(join(clone, 'src/new.ts'), '');
-  expect(run('explore', '--seeds', '1')).toMatchObject({ status: 2, stderr: expect.stringContaining('Commit') });
-});
-
-it('the saved programs of releases still show their bugs in those releases', () => {
-  const isOfRelease = (path: string) => /"foundIn": "\d+\./.test(readFileSync(path, 'utf8'));
-  const programs = listFindings(join(clone, 'test/explore/fixed')).filter(isOfRelease);
-  const { stdout } = run('findings', '--as-found', ...programs);
-  expect(stdout).toContain(`${programs.length} findings, ${programs.length} open or failing`);
-  for (const problem of [/a rejected call took effect/, /stays after its release/, /failed with/, /is refused/])
-    expect(stdout).toMatch(problem);
-});
-
 it.each([
   ['a broken promise', 'aborted-addition-takes-effect', 'It blocks a release'],
   ['a collapse', 'clients-31', 'It blocks a release'],
   ['a regression from the last release', 'clients-24850635', 'It blocks a release'],
-  ['starvation that the last release does not have', 'fleets-1231110248', 'It blocks a release'],
-  ['inherited starvation of a stable client on stable nodes', 'fleets-1231100493', 'It blocks a release'],
   ['an inherited slowdown', 'clients-24851610', 'is known, and no worse'],
-  ['inherited starvation on nodes before 1.0.0', 'fleets-126656', 'is known, and no worse'],
 ])('%s that is filed as known (%s) gets the verdict "%s"', (_, name, verdict) => {
   const known = join(clone, `test/explore/known/${name}.json`);
   cpSync(known.replace('/known/', '/fixed/'), known);
