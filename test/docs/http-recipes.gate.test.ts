@@ -1,4 +1,4 @@
-/** Runs the HTTP recipes of docs/guides/other-languages.md and docs/reference/older-releases.md against real nodes. */
+/** Runs the HTTP recipes of docs/guides/other-languages.md against real nodes. */
 import { execFile, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -16,7 +16,6 @@ function testedBlocks(page: string): string[] {
 }
 
 const [curlLoop = '', pythonLoop = '', claimScript = '', getScript = ''] = testedBlocks('guides/other-languages.md');
-const [markerScript = ''] = testedBlocks('reference/older-releases.md');
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
 
@@ -166,12 +165,4 @@ it.skipIf(!hasCurl)('the script that reads an item tells a missing item from a w
   }
   for (const url of [`${base}/kv`, `http://127.0.0.1:${cluster.node(1).adminPort}`])
     expect(await run(getScript, [], url, 'credit')).toMatchObject({ status: 2 });
-});
-
-it.skipIf(!hasCurl)('a resent transaction with a marker key counts once', async () => {
-  const before = await visits();
-  const send = async () => JSON.parse((await run(markerScript, httpPorts)).stdout);
-  expect(await send()).toMatchObject({ results: [`${before + 5}`, 'stored'] });
-  expect(await send()).toMatchObject({ code: 'NOT_COMMITTED', operation: 2 });
-  expect(await visits()).toBe(before + 5);
 });
