@@ -33,7 +33,7 @@ export function describeKnown(problem: string): string {
     .every((line) => line.includes(' ms instead of '));
   return isOnlySlower
     ? 'does not block a release'
-    : 'does not block a release, but a released program fails: list it in docs/guides/upgrading.md, "Known exceptions"';
+    : 'does not block a release, but a released program fails: describe it in docs/reference/client-library.md';
 }
 
 function releaseBefore(name: string): string {

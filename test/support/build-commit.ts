@@ -9,7 +9,7 @@ import { releaseOf, requireCommit, type Version } from './releases.ts';
 /**
  * Builds raftkv from any release or commit, to compare it with the current version or to run both in one cluster:
  *
- *   npx tsx test/support/build-commit.ts 0.1.0 /tmp/released && /tmp/released/bin/raftkv.js --version
+ *   npx tsx test/support/build-commit.ts 1.3.4 /tmp/released && /tmp/released/bin/raftkv.js --version
  */
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');

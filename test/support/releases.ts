@@ -27,9 +27,6 @@ export const LAST_RELEASE = RELEASES.at(-1) as Release;
 
 export const releaseOf = (version: Version) => RELEASES.find((release) => release.version === version) as Release;
 
-/** Returns the release with this version and all later ones. */
-export const releasesFrom = (version: Version): Release[] => RELEASES.slice(RELEASES.indexOf(releaseOf(version)));
-
 const findRelease = (name: string) => RELEASES.find(({ version, commit }) => name === version || name === commit);
 
 /** Whether Git can check out this version or commit. */
