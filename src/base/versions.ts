@@ -9,8 +9,6 @@ import { printable } from './printable.ts';
 
 /** The cluster level in effect until a log entry raises it. */
 export const FIRST_LEVEL = 4;
-/** The cluster level from which a client can pipeline all its calls, because transactions have sums and guards. */
-export const PIPELINING_LEVEL = 8;
 /** The cluster level from which writes can have request IDs. */
 export const REQUEST_ID_LEVEL = 10;
 

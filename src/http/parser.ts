@@ -367,11 +367,11 @@ export class HttpParser<User = unknown> extends Request {
         ? this.complete(Command.add, consumed)
         : this.replyWith(BAD_CONDITION, consumed);
     }
-    if (ifMatch === '') return this.complete(keepsTtl ? Command.putKeepTtlOrFail : Command.put, consumed);
+    if (ifMatch === '') return this.complete(keepsTtl ? Command.putKeepTtl : Command.put, consumed);
     if (ifMatch === '*') return this.complete(Command.replace, consumed);
     const refusal = this.#readCas();
     if (refusal !== null) return this.replyWith(refusal, consumed);
-    return this.complete(keepsTtl ? Command.casKeepTtlOrFail : Command.cas, consumed);
+    return this.complete(keepsTtl ? Command.casKeepTtl : Command.cas, consumed);
   }
 
   #readWaitingAdd(query: ReadonlyMap<string, string>, consumed: number): number {

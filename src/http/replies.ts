@@ -31,13 +31,7 @@ const STATUSES = {
 type Status = keyof typeof STATUSES;
 
 /** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
-type HttpReason =
-  | 'REQUEST_ID_REUSED'
-  | 'REQUEST_DELAYED'
-  | 'REQUEST_IDS_FULL'
-  | 'UPGRADE_NEEDED'
-  | 'UNKNOWN_ROUTE'
-  | 'WRONG_CLUSTER';
+type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UNKNOWN_ROUTE' | 'WRONG_CLUSTER';
 
 interface HttpErrorDetails {
   readonly status: Status;

@@ -142,7 +142,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         412: CONDITION_FAILED,
         413: 'The item is too large. Nothing was changed.',
         422: REQUEST_ID_REUSED,
-        507: 'The store or a quota is full. Nothing was changed, except that an unconditional PUT removes the old value below cluster level 6.',
+        507: 'The store or a quota is full. Nothing was changed.',
       },
     },
     DELETE: {

@@ -267,16 +267,12 @@ export class RequestParser extends TextRequest {
     return variant;
   }
 
-  /**
-   * The position of each keyword decides what older nodes do: they ignore an option after the last field, and they
-   * reject `keep` as an exptime and skip the value.
-   */
   #readKeepTtl(command: typeof Command.set | typeof Command.cas, buffer: Buffer): Command {
     const tokens = this.tokens;
     const isSet = command === Command.set;
     if (Number.isNaN(this.exptimeSeconds) && tokens.is(3, buffer, 'keep')) {
       this.exptimeSeconds = 0;
-      return isSet ? Command.putKeepTtlOrFail : Command.casKeepTtlOrFail;
+      return isSet ? Command.putKeepTtl : Command.casKeepTtl;
     }
     const option = isSet ? 5 : 6;
     if (tokens.count <= option) return command;

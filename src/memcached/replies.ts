@@ -85,7 +85,6 @@ export const SESSION_MOVED = encodeReplyLine(texts.SESSION_MOVED);
 export const OUT_OF_ORDER = encodeReplyLine(texts.OUT_OF_ORDER);
 export const TOO_MANY_SESSIONS = encodeReplyLine('SERVER_ERROR too many sessions');
 export const NO_TRANSACTION = encodeReplyLine('CLIENT_ERROR begin a transaction first: nothing was changed');
-export const TRANSACTIONS_NOT_READY = encodeReplyLine('SERVER_ERROR no transactions now: an upgrade is not finished');
 export const NOT_IN_TRANSACTION = encodeReplyLine('CLIENT_ERROR this command can not be in a transaction');
 export const TRANSACTION_TOO_LARGE = encodeReplyLine(texts.TRANSACTION_TOO_LARGE);
 export const KEY_WRITTEN_TWICE = encodeReplyLine('CLIENT_ERROR the transaction writes this item twice');
@@ -103,8 +102,3 @@ export const WRITE_OUT_OF_SERVICE = encodeReplyLine(
 /** The node installed a snapshot instead of applying the entry that contains the write's result. */
 export const WRITE_OVERTAKEN = encodeReplyLine(`SERVER_ERROR node was behind${texts.OUTCOME_UNKNOWN_SUFFIX}`);
 export const WRITE_REFUSED_DISK_FULL = encodeReplyLine(texts.WRITE_REFUSED_DISK_FULL);
-
-/** The reply to a command that needs a higher cluster level. */
-export function upgradeRequiredReply(action: string): Buffer {
-  return encodeReplyLine(texts.upgradeRequired(action));
-}

@@ -32,8 +32,4 @@ export const PERMISSION_DENIED_PREFIX = 'permission denied: ';
 /** Starts the message of the `SERVER_ERROR` for a write that does not fit a quota, and has changed nothing. */
 export const QUOTA_EXCEEDED_PREFIX = 'quota exceeded: ';
 
-/** The reply to a command that needs a higher cluster level. */
-export function upgradeRequired(action: string): string {
-  return `SERVER_ERROR cannot ${action}: an upgrade is not finished`;
-}
 export const INVALID_FLAG = 'CLIENT_ERROR invalid flag';

@@ -25,7 +25,7 @@ import type { StoreView } from './store-view.ts';
 export interface WriteCompletion {
   /** Identifies the client. When a single client is writing, its batches are not delayed to wait for other clients. */
   readonly owner?: unknown;
-  /** The user who sent the commands, which the log records if the cluster level allows it. Null without logins. */
+  /** The user who sent the commands, which the log records. Null without logins. */
   readonly author?: string | null;
   onWriteResult(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
   onWriteFailed(failure: Failure): void;

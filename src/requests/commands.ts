@@ -1,4 +1,3 @@
-import { FIRST_LEVEL } from '../base/versions.ts';
 import { Op } from '../kv/operations/operations.ts';
 
 /**
@@ -80,33 +79,30 @@ export const Command = {
   /** Like `put` and `cas`, but an existing item keeps its expiration time. */
   putKeepTtl: 42,
   casKeepTtl: 43,
-  /** The same, without an exptime to fall back to. */
-  putKeepTtlOrFail: 44,
-  casKeepTtlOrFail: 45,
   /** Like `reply`, but on a connection with a subscription it becomes `current`. */
-  noop: 46,
+  noop: 44,
   /** Asks for a notice when the node shuts down. */
-  notice: 47,
+  notice: 45,
   /** `mg` with N or R, but without T. It may create the item or win its recache token. */
-  metaRefresh: 48,
+  metaRefresh: 46,
   /** Replaces `metaGet` for a user who may not write the key. It never wins the recache token. */
-  metaPeek: 49,
+  metaPeek: 47,
   /**
    * Replaces a `get` of `PROBE_KEY` for a user who may not read that key. It is a linearizable read without a key, so
    * it always misses.
    */
-  probe: 50,
+  probe: 48,
   /** `stats conns`, `users` and `detail dump`, which show the addresses, names and key prefixes of other clients. */
-  statsOfOthers: 51,
+  statsOfOthers: 49,
   /** `stats reset` and `stats detail on|off`, which affect all clients of the node. */
-  statsControl: 52,
+  statsControl: 50,
   /** Ends one of the subscriptions that share a connection. */
-  unfollow: 53,
+  unfollow: 51,
   /** Changes a counter within a transaction, and creates it if it is missing. */
-  sumUp: 54,
-  sumDown: 55,
+  sumUp: 52,
+  sumDown: 53,
   /** Compares an item's flags and value at the start of a transaction. */
-  guard: 56,
+  guard: 54,
 } as const;
 export type Command = (typeof Command)[keyof typeof Command];
 
@@ -148,7 +144,6 @@ export interface CommandSpec {
    * - `flush`, `admin`: that grant.
    */
   readonly permission: 'none' | 'read' | 'write' | 'readOrWrite' | 'anyWrite' | 'perCommand' | 'flush' | 'admin';
-  readonly level: LevelRule;
   readonly counters: CounterGroup;
   /** The `stats detail` counter of the key's prefix, in addition to the get counters. */
   readonly prefixCounter: 'sets' | 'deletes' | null;
@@ -175,7 +170,6 @@ export type HandlerName =
   | 'stats'
   | 'notice'
   | 'session'
-  | 'begin'
   | 'commit'
   | 'transact'
   | 'watch'
@@ -206,34 +200,6 @@ export type CounterGroup =
   | 'getAndTouch'
   | 'metaTouch';
 
-/**
- * The cluster level that a command needs (docs/internals/formats.md). Every node skips a batch that contains an
- * operation above the cluster level, including the writes of other clients, so such an operation must never be
- * proposed.
- */
-interface LevelRule {
-  readonly min: number;
-  /**
-   * What happens to the request below that level.
-   *
-   * - a `Command`: that command runs instead.
-   * - a `LevelRejection`: the request fails with an error that asks for an upgrade.
-   * - `transactionsUnavailable`: the request fails with a temporary error.
-   * - `catchUp`: the node performs a linearizable read instead, and the reply depends on the level that it then has.
-   * - `admit`: nothing is checked, because every cluster has the level, or because `begin` has checked it.
-   *
-   * The first two apply only once the node has caught up, and so knows the level. The next two also apply while the
-   * disks are full.
-   */
-  readonly whenBelowMin: Command | LevelRejection | 'transactionsUnavailable' | 'catchUp' | 'admit';
-}
-
-export interface LevelRejection {
-  readonly kind: 'needsUpgrade';
-  /** Completes the error message "cannot …". */
-  readonly action: string;
-}
-
 /** What a reply contains. Each protocol has one writer for each shape that its commands use. */
 export type ReplyShape =
   /** The result code of a write, or the new number. */
@@ -260,9 +226,6 @@ export type ReplyShape =
   /** The request never gets a slot of its own in the reply queue. */
   | 'none';
 
-const ANY_CLUSTER_LEVEL: LevelRule = { min: FIRST_LEVEL, whenBelowMin: 'admit' };
-const KEEP_TTL_REJECTION: LevelRejection = { kind: 'needsUpgrade', action: 'keep the TTL' };
-
 const SET: CommandSpec = {
   displayName: 'set',
   kind: 'write',
@@ -270,7 +233,6 @@ const SET: CommandSpec = {
   op: Op.set,
   keys: 'one',
   permission: 'write',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'set',
   prefixCounter: 'sets',
   isMeta: false,
@@ -285,7 +247,6 @@ const CAS: CommandSpec = {
   op: Op.cas,
   keys: 'one',
   permission: 'write',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'cas',
   prefixCounter: 'sets',
   isMeta: false,
@@ -300,7 +261,6 @@ const INCR: CommandSpec = {
   op: Op.incr,
   keys: 'one',
   permission: 'write',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'incr',
   prefixCounter: null,
   isMeta: false,
@@ -315,7 +275,6 @@ const GAT: CommandSpec = {
   op: Op.getAndTouch,
   keys: 'many',
   permission: 'write',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'getAndTouch',
   prefixCounter: null,
   isMeta: false,
@@ -330,7 +289,6 @@ const GET: CommandSpec = {
   op: Op.get,
   keys: 'many',
   permission: 'read',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'get',
   prefixCounter: null,
   isMeta: false,
@@ -345,7 +303,6 @@ const META_GET: CommandSpec = {
   op: Op.metaGet,
   keys: 'one',
   permission: 'readOrWrite',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'get',
   prefixCounter: null,
   isMeta: true,
@@ -360,7 +317,6 @@ const META_SET: CommandSpec = {
   op: Op.metaSet,
   keys: 'one',
   permission: 'write',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'setOrCas',
   prefixCounter: 'sets',
   isMeta: true,
@@ -375,7 +331,6 @@ const LIST: CommandSpec = {
   op: null,
   keys: 'prefix',
   permission: 'read',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -390,7 +345,6 @@ const KEY_DUMP: CommandSpec = {
   op: null,
   keys: 'all',
   permission: 'read',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -405,7 +359,6 @@ const STATS: CommandSpec = {
   op: null,
   keys: 'none',
   permission: 'none',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -420,7 +373,6 @@ const CHECK: CommandSpec = {
   op: Op.check,
   keys: 'one',
   permission: 'read',
-  level: { min: 5, whenBelowMin: 'admit' },
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -435,7 +387,6 @@ const REPLY: CommandSpec = {
   op: null,
   keys: 'none',
   permission: 'none',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -450,7 +401,6 @@ const QUIT: CommandSpec = {
   op: null,
   keys: 'none',
   permission: 'none',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -465,7 +415,6 @@ const COMMIT: CommandSpec = {
   op: Op.transaction,
   keys: 'nested',
   permission: 'none',
-  level: { min: 5, whenBelowMin: 'admit' },
   counters: 'perCommand',
   prefixCounter: null,
   isMeta: false,
@@ -481,7 +430,6 @@ const UNFOLLOW: CommandSpec = {
   op: null,
   keys: 'none',
   permission: 'none',
-  level: ANY_CLUSTER_LEVEL,
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -496,7 +444,6 @@ const SESSION: CommandSpec = {
   op: Op.beginSession,
   keys: 'none',
   permission: 'anyWrite',
-  level: { min: 5, whenBelowMin: 'catchUp' },
   counters: 'none',
   prefixCounter: null,
   isMeta: false,
@@ -515,7 +462,6 @@ function variantOf(base: CommandSpec, columns: Partial<CommandSpec> & Pick<Comma
     op: row.op,
     keys: row.keys,
     permission: row.permission,
-    level: row.level,
     counters: row.counters,
     prefixCounter: row.prefixCounter,
     isMeta: row.isMeta,
@@ -532,27 +478,9 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.append]: variantOf(SET, { displayName: 'append', op: Op.append, permission: 'write' }),
   [Command.prepend]: variantOf(SET, { displayName: 'prepend', op: Op.prepend, permission: 'write' }),
   [Command.cas]: CAS,
-  [Command.put]: variantOf(SET, { op: Op.put, permission: 'write', level: { min: 6, whenBelowMin: Command.set } }),
-  [Command.putKeepTtl]: variantOf(SET, {
-    op: Op.putKeepTtl,
-    permission: 'write',
-    level: { min: 6, whenBelowMin: Command.set },
-  }),
-  [Command.putKeepTtlOrFail]: variantOf(SET, {
-    op: Op.putKeepTtl,
-    permission: 'write',
-    level: { min: 6, whenBelowMin: KEEP_TTL_REJECTION },
-  }),
-  [Command.casKeepTtl]: variantOf(CAS, {
-    op: Op.casKeepTtl,
-    permission: 'write',
-    level: { min: 6, whenBelowMin: Command.cas },
-  }),
-  [Command.casKeepTtlOrFail]: variantOf(CAS, {
-    op: Op.casKeepTtl,
-    permission: 'write',
-    level: { min: 6, whenBelowMin: KEEP_TTL_REJECTION },
-  }),
+  [Command.put]: variantOf(SET, { op: Op.put, permission: 'write' }),
+  [Command.putKeepTtl]: variantOf(SET, { op: Op.putKeepTtl, permission: 'write' }),
+  [Command.casKeepTtl]: variantOf(CAS, { op: Op.casKeepTtl, permission: 'write' }),
   // A `set` that fails must not leave the old value behind.
   [Command.setTooLarge]: variantOf(SET, {
     op: Op.delete,
@@ -579,7 +507,6 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
     op: Op.flushAll,
     keys: 'all',
     permission: 'flush',
-    level: ANY_CLUSTER_LEVEL,
     counters: 'flush',
     prefixCounter: null,
     isMeta: false,
@@ -646,41 +573,24 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.statsOfOthers]: variantOf(STATS, { keys: 'all', permission: 'read' }),
   [Command.statsControl]: variantOf(STATS, { permission: 'admin' }),
   [Command.session]: SESSION,
-  [Command.begin]: variantOf(SESSION, {
-    displayName: 'begin',
-    handler: 'begin',
-    op: Op.transaction,
-    permission: 'none',
-  }),
+  [Command.begin]: variantOf(QUIT, { displayName: 'begin', kind: 'local', permission: 'none' }),
   [Command.check]: CHECK,
   [Command.sumUp]: variantOf(CHECK, {
     displayName: 'sumup',
     op: Op.sumUp,
     permission: 'write',
-    level: { min: 8, whenBelowMin: { kind: 'needsUpgrade', action: 'use sumup' } },
     counters: 'incr',
   }),
   [Command.sumDown]: variantOf(CHECK, {
     displayName: 'sumdown',
     op: Op.sumDown,
     permission: 'write',
-    level: { min: 8, whenBelowMin: { kind: 'needsUpgrade', action: 'use sumdown' } },
     counters: 'decr',
   }),
-  [Command.guard]: variantOf(CHECK, {
-    displayName: 'guard',
-    op: Op.guard,
-    permission: 'read',
-    level: { min: 8, whenBelowMin: { kind: 'needsUpgrade', action: 'use guard' } },
-  }),
+  [Command.guard]: variantOf(CHECK, { displayName: 'guard', op: Op.guard, permission: 'read' }),
   [Command.commit]: COMMIT,
   [Command.abort]: variantOf(QUIT, { displayName: 'abort', kind: 'local', permission: 'none' }),
-  [Command.transact]: variantOf(COMMIT, {
-    handler: 'transact',
-    permission: 'perCommand',
-    level: { min: 5, whenBelowMin: 'transactionsUnavailable' },
-    canBeNumbered: false,
-  }),
+  [Command.transact]: variantOf(COMMIT, { handler: 'transact', permission: 'perCommand', canBeNumbered: false }),
   [Command.noop]: variantOf(REPLY, { displayName: 'mn', permission: 'none' }),
   [Command.notice]: variantOf(REPLY, { displayName: 'mn', handler: 'notice', permission: 'none' }),
   [Command.lastReply]: variantOf(REPLY, { displayName: 'lastReply', permission: 'none' }),

@@ -69,7 +69,7 @@ export interface Hello {
  */
 const REFUSAL_REMEDIES = {
   version:
-    'Upgrade the older of the two nodes. Consecutive versions are compatible; to skip a version, stop all nodes first.',
+    'Upgrade the older of the two nodes. If it is a member of a running cluster that is too old for a rolling upgrade, save a backup with `raftkv snapshot save`, stop all nodes, install the new version on each, and start them.',
   cluster: 'Configure the same cluster name on every node, and check host and peerPort.',
   self: 'Two entries of the configuration point to the same node: check ids, hosts and peerPorts.',
   wrongAddressee: 'A host and peerPort in the configuration belong to another node: check them on both nodes.',

@@ -2,10 +2,11 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
-import { FIRST_LEVEL, highestSupportedLevel } from '../../src/base/versions.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
+import { Command } from '../../src/requests/commands.ts';
+import { ConnectionTransaction } from '../../src/server/clients/transaction.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
@@ -209,13 +210,20 @@ describe('a frozen node that resumes with old writes', () => {
   });
 });
 
+/** Refuses sessions, as a node does while the disks are full, but accepts writes. */
+function replicaWithoutSessions(): FakeReplica {
+  const replica = new FakeReplica();
+  replica.mayPropose = (op) => op !== Op.beginSession;
+  return replica;
+}
+
 describe('a client without a session', () => {
   it.each([
     ['set', (client: Client) => client.set('a', 'second')],
     ['delete', (client: Client) => client.delete('a')],
     ['touch', (client: Client) => client.touch('a', 1)],
   ])('does not acknowledge a %s that a frozen node may still apply', async (command, write) => {
-    const { nodes, client } = await newCluster(systemClock, new FakeReplica({ level: FIRST_LEVEL }));
+    const { nodes, client } = await newCluster(systemClock, replicaWithoutSessions());
     await client.add('a', 'first');
     nodes[0].freezeAt(`${command} a`);
     const outcome = write(client).catch((error) => error.code);
@@ -333,10 +341,16 @@ describe('a session', () => {
   });
 
   it('probes again after a failed `begin`, whatever level the node reports', async () => {
-    const { replica, nodes, client } = await newCluster(createManualClock().clock);
-    replica.mayPropose = (op) => op !== Op.transaction;
-    // With full disks, a connection's first `begin` waits for a read.
-    vi.spyOn(replica, 'read').mockImplementationOnce((read) => queueMicrotask(() => read.onReadFailed('timeout')));
+    const { nodes, client } = await newCluster(createManualClock().clock);
+    // On a node of 1.3.4 with full disks, a connection's first `begin` waits for a read, which can fail.
+    const { tryHandleLocally } = ConnectionTransaction.prototype;
+    const handle = vi.spyOn(ConnectionTransaction.prototype, 'tryHandleLocally');
+    onTestFinished(() => handle.mockRestore());
+    handle.mockImplementation(function (this: ConnectionTransaction, request, input) {
+      if (request.command !== Command.begin) return tryHandleLocally.call(this, request, input);
+      handle.mockRestore();
+      return 'retry';
+    });
     await client.set('a', 'first');
     nodes[0].freeze();
     const transaction = client.transact(async (tx) => [tx.set('b', '1'), tx.set('c', '1')]);
@@ -347,10 +361,10 @@ describe('a session', () => {
   });
 
   it('starts once the cluster supports sessions', async () => {
-    const replica = new FakeReplica({ level: FIRST_LEVEL });
+    const replica = replicaWithoutSessions();
     const { nodes, client } = await newCluster(createManualClock().clock, replica);
     await client.set('a', 'x');
-    replica.machine.raiseLevel(highestSupportedLevel());
+    replica.mayPropose = () => true;
     const results = Promise.all([client.incr('n'), client.get('n'), client.incr('n')]);
     expect(await results).toEqual([1n, '1', 2n]);
     expect(nodes[0].sent()).toContain('\r\n2 ma n');
@@ -378,7 +392,7 @@ describe('a session', () => {
 
   it('is requested without losing a result that is pending on an unresponsive node', async () => {
     const time = createManualClock();
-    const { nodes, client } = await newCluster(time.clock, new FakeReplica({ level: FIRST_LEVEL }));
+    const { nodes, client } = await newCluster(time.clock, replicaWithoutSessions());
     await client.set('a', 'x');
     nodes[0].freezeAt('ma n');
     const count = client.incr('n');

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { AUTHOR_BYTES_MAX, BATCH_HEADER_BYTES } from '../../src/kv/operations/batch.ts';
 import { validateBatch } from '../../src/kv/operations/batch-validation.ts';
-import { CommandList, withoutAuthors } from '../../src/kv/operations/command-list.ts';
+import { CommandList } from '../../src/kv/operations/command-list.ts';
 import { AUTHOR_LEVEL, Op, type SessionPosition } from '../../src/kv/operations/operations.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { USER_BYTES_MAX } from '../../src/memcached/login.ts';
@@ -60,16 +60,6 @@ describe('the authors in a batch', () => {
           pauses ? { stepBytes: 1, isOver: () => true } : null,
         );
         expect([seen, results.length, machine.author]).toEqual([names, names.length, null]);
-      }),
-    );
-  });
-
-  it('can be removed, which leaves the bytes that a node without logins sends', () => {
-    fc.assert(
-      fc.property(authors, (names) => {
-        const commands = (named: boolean) => names.map((name, i) => set(`k${i}`, named ? name : null));
-        const stripped = withoutAuthors(batchOf(commands(true), FIELDS), HEADROOM_BYTES);
-        expect(stripped.equals(batchOf(commands(false), FIELDS))).toBe(true);
       }),
     );
   });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { FIRST_LEVEL } from '../../src/base/versions.ts';
+import { baseLevel } from '../../src/base/versions.ts';
 import { opTraits } from '../../src/kv/operations/operations.ts';
 import { Command, commandSpecOf } from '../../src/requests/commands.ts';
 
@@ -11,24 +11,13 @@ describe('the command table', () => {
     expect(new Set(Object.values(Command)).size).toBe(rows.length);
   });
 
-  it('gives each write an operation, and the cluster level of that operation', () => {
-    expect(
-      namesWhere(({ kind, op, level }) => kind === 'write' && (op === null || opTraits(op).level !== level.min)),
-    ).toEqual([]);
+  it('gives each write an operation', () => {
+    expect(namesWhere(({ kind, op }) => kind === 'write' && op === null)).toEqual([]);
   });
 
-  it('skips the level check only for commands that follow an admitted begin', () => {
-    expect(namesWhere(({ level }) => level.min > FIRST_LEVEL && level.whenBelowMin === 'admit')).toEqual([
-      'commit',
-      'check',
-    ]);
-  });
-
-  it('falls back only to a command that every cluster has, with the same keys and reply', () => {
-    for (const { name, level, kind, keys, reply } of rows) {
-      if (typeof level.whenBelowMin !== 'number') continue;
-      expect(commandSpecOf(level.whenBelowMin), name).toMatchObject({ kind, keys, reply, level: { min: FIRST_LEVEL } });
-    }
+  // Admission checks no level. A command above the base level needs a rejection of its own.
+  it('has no operation above the base level', () => {
+    expect(namesWhere(({ op }) => op !== null && opTraits(op).level > baseLevel())).toEqual([]);
   });
 
   it('has a handler for exactly the commands that get a reply of their own', () => {

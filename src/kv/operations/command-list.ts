@@ -10,7 +10,6 @@ import {
   SESSION_BLOCK_BYTES,
   writeBatchHeader,
 } from './batch.ts';
-import { CommandReader } from './command-reader.ts';
 import { Op, type SessionPosition, type WriteCommand } from './operations.ts';
 import { REQUEST_BLOCK_BYTES } from './request-id.ts';
 
@@ -127,8 +126,6 @@ const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;
 
 /** Builds one write batch at a time in a reusable scratch buffer. */
 export class BatchBuilder extends CommandList {
-  /** Whether the open batch has an author marker. */
-  hasAuthors = false;
   readonly #headroomBytes: number;
   #author: string | null = null;
 
@@ -143,13 +140,11 @@ export class BatchBuilder extends CommandList {
     if (name === this.#author) return;
     this.addAuthorMarker(name ?? '');
     this.#author = name;
-    this.hasAuthors = true;
   }
 
   override clear(): void {
     super.clear();
     this.#author = null;
-    this.hasAuthors = false;
   }
 
   /** Finishes the batch and returns it, with its headroom, in a buffer that the caller owns. Resets the builder. */
@@ -166,19 +161,4 @@ export class BatchBuilder extends CommandList {
     if (!keepsScratch) this.setBuffer(Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL));
     return bytes;
   }
-}
-
-/** Returns a copy of a sealed batch, including its headroom, that has no author markers. */
-export function withoutAuthors(batch: Buffer, headroomBytes: number): Buffer {
-  const copy = Buffer.allocUnsafeSlow(batch.length);
-  const reader = new CommandReader();
-  let length = 0;
-  let runStart = 0;
-  for (let at = headroomBytes + BATCH_HEADER_BYTES; at < batch.length; at = reader.read(batch, at)) {
-    if (batch[at] !== Op.author) continue;
-    length += batch.copy(copy, length, runStart, at);
-    runStart = reader.author.read(batch, at);
-  }
-  length += batch.copy(copy, length, runStart);
-  return copy.subarray(0, length);
 }

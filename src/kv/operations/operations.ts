@@ -1,4 +1,4 @@
-import { FIRST_LEVEL, PIPELINING_LEVEL, REQUEST_ID_LEVEL } from '../../base/versions.ts';
+import { FIRST_LEVEL, REQUEST_ID_LEVEL } from '../../base/versions.ts';
 
 /** The input and output types of the state machine: operations, items and results. */
 
@@ -88,6 +88,8 @@ type SharedTraits = Omit<OpTraits, 'growth' | 'condition'>;
 
 /** The cluster level from which the log records authors, and client sessions belong to them. */
 export const AUTHOR_LEVEL = 6;
+/** The cluster level from which transactions have sums and guards. */
+const SUM_LEVEL = 8;
 
 const STORAGE_TRAITS: SharedTraits = {
   hasKey: true,
@@ -105,7 +107,7 @@ const TOUCH_TRAITS: SharedTraits = { ...STORAGE_TRAITS, storesValue: false };
 const READ_TRAITS: SharedTraits = { ...KEY_ONLY_TRAITS, isAllowedInTransaction: false };
 const KEYLESS_TRAITS: OpTraits = { ...READ_TRAITS, hasKey: false, growth: 'none', condition: 'none' };
 const META_TRAITS: SharedTraits = { ...TOUCH_TRAITS, hasMetaBlock: true, isAllowedInTransaction: false };
-const SUM_TRAITS: SharedTraits = { ...TOUCH_TRAITS, isAllowedStandalone: false, level: PIPELINING_LEVEL };
+const SUM_TRAITS: SharedTraits = { ...TOUCH_TRAITS, isAllowedStandalone: false, level: SUM_LEVEL };
 const SESSION_TRAITS: OpTraits = { ...KEYLESS_TRAITS, level: 5 };
 
 const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {

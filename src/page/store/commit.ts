@@ -41,7 +41,7 @@ export async function commit(
 function outcomeOf({ status, reason, message }: HttpError, copy: number): Outcome | null {
   if (status === 507 || reason === 'outOfMemory' || reason === 'tooLarge') return { kind: 'refused', why: message };
   if (status === 409) return { kind: 'conflict' };
-  if (status >= 500 && reason !== 'UPGRADE_NEEDED') return null;
+  if (status >= 500) return null;
   // Any other error describes only this copy. An earlier one may have been applied.
   return { kind: copy === 1 ? 'refused' : 'unknown', why: message };
 }

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { BackgroundScheduler } from '../../base/background-scheduler.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { describeVersion } from '../../base/package.ts';
-import { FIRST_LEVEL } from '../../base/versions.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { Raft } from '../../raft/raft.ts';
 import { EMPTY_CONFIGURATION, isMember } from '../../raft/state/configuration.ts';
@@ -152,8 +151,6 @@ async function openDataDirectory(
       replica()?.onWalFailed();
     },
     onFull: (full) => replica()?.setDiskFull(full),
-    // At the first cluster level, a node may still be rolled back to an older release that reads only WAL format 1.
-    version: () => ((replica()?.stateMachine.level ?? FIRST_LEVEL) > FIRST_LEVEL ? 2 : 1),
     limits,
   });
   return { meta, snapshots, wal, recovery };

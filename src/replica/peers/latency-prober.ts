@@ -1,14 +1,12 @@
 import { type LatencyReport, median, SLOWDOWN_MS_MIN } from '../../placement/slow-nodes.ts';
 import type { NodeId } from '../../raft/state/types.ts';
-import { Component, type PeerHello } from '../component.ts';
+import { Component } from '../component.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { LeaderTransfers } from '../leader-transfers.ts';
 import type { Loop } from '../node-loop.ts';
 import type { LatencyProbe, LatencyReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
-/** The peer protocol version that introduced `LatencyProbe`. */
-const PROBE_PROTOCOL = 8;
 /** Enough round trips per peer for their median to ignore a few pauses. */
 const SAMPLES_MAX = 9;
 /** Probes are this much more frequent while any round trip is long. Otherwise, they should rarely wake an idle node. */
@@ -19,7 +17,6 @@ const SILENT_INTERVALS_MAX = 3;
 /** Measures the round trips to the other voters and exchanges the results, so that each knows which nodes are slow. */
 export class LatencyProber extends Component {
   readonly #transfers: LeaderTransfers;
-  readonly #capablePeers = new Set<NodeId>();
   readonly #responses = new Map<NodeId, { samplesMs: number[]; report: LatencyReport; atMs: number }>();
   #probedAtMs = this.context.clock.monotonicMs();
   #intervalMs = this.context.limits.probeIntervalMs;
@@ -31,12 +28,7 @@ export class LatencyProber extends Component {
     this.#transfers = transfers;
   }
 
-  override onPeerConnected(peer: NodeId, { protocolMax }: PeerHello): void {
-    if (protocolMax >= PROBE_PROTOCOL) this.#capablePeers.add(peer);
-  }
-
   override onPeerDisconnected(peer: NodeId): void {
-    this.#capablePeers.delete(peer);
     this.#responses.delete(peer);
   }
 
@@ -60,7 +52,7 @@ export class LatencyProber extends Component {
     this.#hasSeenDelay &&= this.#responses.size > 0;
     this.#transfers.slowNodes.update(voters, reports.set(nodeId, this.#ownReport(nowMs)), nowMs);
     const probe = { kind: 'latencyProbe', sentAtMs: Math.floor(nowMs) } as const;
-    for (const peer of voters) if (this.#capablePeers.has(peer)) sendMessage(this.context, peer, probe);
+    for (const peer of voters) if (this.context.transport.isUp(peer)) sendMessage(this.context, peer, probe);
   }
 
   receive(peer: NodeId, message: LatencyProbe | LatencyReply): void {

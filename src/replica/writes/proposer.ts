@@ -2,15 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { baseLevel } from '../../base/versions.ts';
 import { createRegistrationBatch, readBatchHeader, setBatchSession } from '../../kv/operations/batch.ts';
-import { withoutAuthors } from '../../kv/operations/command-list.ts';
-import {
-  type ApplyOutcome,
-  AUTHOR_LEVEL,
-  type Item,
-  type ResultCode,
-  type ResultDetail,
-  type ResultSink,
-} from '../../kv/operations/operations.ts';
+import type { ApplyOutcome, Item, ResultCode, ResultDetail, ResultSink } from '../../kv/operations/operations.ts';
 import type { SessionProgress } from '../../kv/sessions.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Queue } from '../../raft/state/queue.ts';
@@ -66,7 +58,7 @@ export class Proposer extends Component {
     this.#batches.register(nowMs, this.#sendRegistration);
     // A batch that precedes the level entry in the log could need a higher level, and every node would skip it.
     if (this.context.stateMachine.level < baseLevel()) return;
-    this.#batches.sendUnsentBatches(this.#send, this.context.stateMachine.level);
+    this.#batches.sendUnsentBatches(this.#send);
   }
 
   override onPeerConnected(peer: NodeId): void {
@@ -223,15 +215,12 @@ export class SessionQueue {
       this.#session = { kind: 'registering' };
   }
 
-  /**
-   * Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false.
-   * @param level the cluster level that this node has applied
-   */
-  sendUnsentBatches(send: (bytes: Buffer) => boolean, level: number): void {
+  /** Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false. */
+  sendUnsentBatches(send: (bytes: Buffer) => boolean): void {
     const session = this.#session;
     if (session.kind !== 'open') return;
     let sequence = Math.max(session.lastSequenceSentToLeader + 1, session.oldestSequence);
-    while (this.#batches.at(sequence - session.oldestSequence)?.send(session.id, sequence, send, level))
+    while (this.#batches.at(sequence - session.oldestSequence)?.send(session.id, sequence, send))
       session.lastSequenceSentToLeader = sequence++;
     session.highestSequenceEverSent = Math.max(session.highestSequenceEverSent, session.lastSequenceSentToLeader);
   }
@@ -349,7 +338,6 @@ export class LocalWriteBatch implements ResultSink {
   completions: readonly WriteCompletion[];
   /** Number of commands that have received their results. */
   resultCount = 0;
-  readonly #hasAuthors: boolean;
   #bytes: Buffer;
   /**
    * Whether `#bytes` has been handed to the transport or the log. They keep the buffer and a leader writes into it, so
@@ -357,8 +345,7 @@ export class LocalWriteBatch implements ResultSink {
    */
   #isShared = false;
 
-  constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[], hasAuthors = false) {
-    this.#hasAuthors = hasAuthors;
+  constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
     this.byteLength = bytes.length;
     this.acceptedAtMs = acceptedAtMs;
     this.completions = completions;
@@ -368,19 +355,8 @@ export class LocalWriteBatch implements ResultSink {
   /**
    * Stamps the batch with a session id and sequence number and passes it to `trySend`. Returns whether `trySend`
    * accepted it.
-   *
-   * Authors are removed here if `level` is too low for them, and not when the batch is built. A node that has just
-   * started accepts writes before it knows the cluster level, but sends them only after it has caught up.
-   *
-   * A batch that is in flight while the level rises can still be applied without authors. Its commands cannot use a
-   * session that a logged-in user owns; if that rejects a resume, the node asks the client to retry.
    */
-  send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean, level: number): boolean {
-    if (this.#hasAuthors && level < AUTHOR_LEVEL) {
-      const bytes = withoutAuthors(this.#bytes, ENTRY_HEADER_BYTES);
-      setBatchSession(bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
-      return trySend(bytes);
-    }
+  send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean): boolean {
     if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);
     setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
     this.#isShared = trySend(this.#bytes);

@@ -68,10 +68,9 @@ export class WritePath extends Component {
   #closeBatch(nowMs: number): void {
     if (this.#builder.count === 0) return;
     const { nodeId, limits } = this.context;
-    const { hasAuthors } = this.#builder;
     // The session id and sequence number are filled in when the batch is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
-    this.batches.add(new LocalWriteBatch(bytes, Math.min(this.#batchOpenedAtMs, nowMs), this.#completions, hasAuthors));
+    this.batches.add(new LocalWriteBatch(bytes, Math.min(this.#batchOpenedAtMs, nowMs), this.#completions));
     this.#batchOpenedAtMs = NEVER;
     this.#completions = [];
   }

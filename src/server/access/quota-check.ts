@@ -34,7 +34,7 @@ interface QuotaClient extends Writer {
  */
 const SYNCS_PER_WRITE_MAX = 3;
 
-/** An `mg` without flags, which is the only read that the log accepts at every cluster level. */
+/** An `mg` without flags, which goes through the log and changes nothing. */
 const NO_OP_BYTES = Buffer.concat([Buffer.alloc(META_BLOCK_BYTES), Buffer.from(PROBE_KEY)]);
 const NO_OP = new WriteCommand()
   .begin(Op.metaGet, NO_OP_BYTES, META_BLOCK_BYTES, NO_OP_BYTES.length)

@@ -119,7 +119,7 @@ const GAUGES: MetricTable<number> = {
   },
   raftkv_client_sessions: statusMetric(
     'clientSessions',
-    'Number of client sessions open in the cluster, out of 32,768 (1,024 below cluster level 7).',
+    'Number of client sessions open in the cluster, out of 32,768.',
   ),
   raftkv_request_ids: requestIdMetric('count', 'Number of request IDs whose results the cluster has recorded.'),
   raftkv_request_ids_bytes: requestIdMetric('bytes', 'Total size of those records, counted like the size of items.'),

@@ -16,7 +16,6 @@ import type { Stream } from '../streams/stream.ts';
 import { Subscription } from '../streams/subscribers.ts';
 import type { ArrivalBound } from './arrival-bound.ts';
 import type { PortServices } from './connection-host.ts';
-import { LevelCheck } from './level-check.ts';
 import { PendingReads } from './pending-reads.ts';
 import { ConnectionSession } from './session.ts';
 import { ConnectionTransaction } from './transaction.ts';
@@ -42,7 +41,6 @@ export class ClientState implements Client {
   readonly replica: PortServices['replica'];
   readonly counters: PortServices['counters'];
   readonly pendingReads = new PendingReads();
-  readonly levelCheck: LevelCheck;
   readonly quotaCheck: QuotaCheck;
   readonly session: ConnectionSession;
   readonly transaction: ConnectionTransaction;
@@ -57,7 +55,6 @@ export class ClientState implements Client {
     this.#services = services;
     this.replica = services.replica;
     this.counters = services.counters;
-    this.levelCheck = new LevelCheck(services.replica, connection.serveSoon);
     this.quotaCheck = new QuotaCheck(this, services.quotas, connection.serveSoon);
     this.session = new ConnectionSession(services.replica, services.commandSplitter);
     this.transaction = new ConnectionTransaction(this, services);
@@ -69,11 +66,6 @@ export class ClientState implements Client {
 
   get user(): User | null {
     return this.#connection.user;
-  }
-
-  /** A session is opened or resumed through the log, which also makes the node catch up. */
-  get hasCaughtUp(): boolean {
-    return this.levelCheck.isDone || this.session.isOpen;
   }
 
   get stream(): Stream | null {

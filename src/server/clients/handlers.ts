@@ -23,8 +23,7 @@ interface CommandHandler {
   /** Whether later requests wait for this one, because its outcome decides what they mean. */
   readonly isBarrier: boolean;
   /**
-   * Passes the request to the replica, and copies into the slot whatever the reply needs. It is skipped for the verdict
-   * `catchUp`.
+   * Passes the request to the replica, and copies into the slot whatever the reply needs.
    * @param input the buffer that the request's ranges refer to. It is reused after this call, and so is `request`.
    */
   start(slot: Slot, client: ClientState, request: Request, input: Buffer): EarlyReply;
@@ -79,8 +78,6 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
     },
     fail: failAsWriteIfProposed,
   },
-  // `begin` is queued only if the node must catch up to learn whether the cluster supports transactions.
-  begin: { ...NO_OP, isBarrier: true, finish: (_slot, { transaction }) => transaction.finishBegin() },
   commit: {
     ...WRITE,
     start: (slot, client, request) => startTransaction(slot, client, request, client.transaction.commit()),

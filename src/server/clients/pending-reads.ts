@@ -12,8 +12,8 @@ import type { Slot, SlotQueue } from '../requests/slots.ts';
  * If a write follows reads that have not been executed, the reads are proposed ahead of it. Otherwise a connection that
  * mixes reads and writes would wait for a round trip at every switch.
  *
- * Listings, large multi-gets, and all reads below cluster level 5 are executed first instead, while the write waits in
- * the input buffer.
+ * Listings, large multi-gets, and all reads that the node may not propose are executed first instead, while the write
+ * waits in the input buffer.
  */
 export class PendingReads {
   /** Every read that is neither proposed nor executed is at or after this slot, and no write is. */

@@ -3,7 +3,7 @@ import type { Failure } from '../../replica/failure.ts';
 import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import { waitOf } from '../../requests/wait.ts';
-import { admit, admitRequestId, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
+import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
 import type { ConnectionReplyStatus, Protocol, ReplyContext } from '../requests/protocol.ts';
@@ -35,7 +35,7 @@ interface PipelineOwner extends Job {
  * Commands take effect in the order in which they were sent. The replica keeps the order of writes. A read is executed
  * at the head of the queue, after its own confirmation and after all earlier writes. If a write follows reads that have
  * not been executed, the reads are proposed ahead of it (`PendingReads`). Where that is impossible, because they are
- * large or the cluster level is too low, the write waits in the input buffer.
+ * large or the disks are full, the write waits in the input buffer.
  */
 export class Pipeline implements SlotOwner {
   readonly turns: WindowTurns;
@@ -88,23 +88,19 @@ export class Pipeline implements SlotOwner {
    * @param isRefusing whether the node is shutting down and executes no more requests
    */
   submit(input: Buffer, requestBytes: number, isRefusing: boolean): boolean {
-    const { levelCheck, quotaCheck, stream, transaction } = this.#client;
-    if (this.#barrierSlot !== null || levelCheck.isPending || quotaCheck.isPending) return false;
+    const { quotaCheck, stream, transaction } = this.#client;
+    if (this.#barrierSlot !== null || quotaCheck.isPending) return false;
     const request = this.#owner.protocol.parser;
     if (this.#client.waitingAdd !== null)
       return this.#resumeWait(this.#client.waitingAdd, request, input, requestBytes);
     const command = stream === null ? request.command : this.#client.commandWhileStreaming(request);
     if (typeof command === 'string') return this.#queueStatus(command, request);
     const status = transaction.tryHandleLocally(request, input);
-    if (status === 'mustWait') return false;
     if (status !== null) return status === 'queued' || this.#queueStatus(status, request);
     if (isRefusing) {
       transaction.discard();
       return this.#queueStatus('stopping', request);
     }
-    const levelVerdict = request.identity === null ? null : admitRequestId(this.#client, this.#host.replica);
-    if (levelVerdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);
-    if (levelVerdict !== null) return this.#queueStatus(levelVerdict, request);
     const wait = waitOf(request);
     if (wait !== null && !wouldDeny(request, input, this.#client)) {
       const add = { key: request.key(input), user: this.#client.user, copy: this.#client.copyOf(request) };
@@ -202,7 +198,6 @@ export class Pipeline implements SlotOwner {
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     this.#client.quotaCheck.beginRequest(this.#owner.requestEndOffset, this.#owner.traffic.receivedBytes);
     const verdict = admit(command, request, input, this.#client, this.#host);
-    if (verdict === 'levelUnknown') return this.#waitForClusterLevel(request, input);
     if (verdict === 'mustWait') return false;
     // A `commit` ends its transaction even if it is not admitted.
     if (!isAdmitted(verdict)) this.#client.transaction.discard();
@@ -233,36 +228,27 @@ export class Pipeline implements SlotOwner {
     return pendingReads.propose(this.#queue, replica, this.hasCapacity);
   }
 
-  /** Starts the level check and makes the write wait for it. If the check has failed, the write fails as well. */
-  #waitForClusterLevel(write: Request, input: Buffer): boolean {
-    const failure = this.#client.levelCheck.startUnlessFailed();
-    return failure !== null && this.#queueFailure(failure, write, input);
-  }
-
   /** The write was never proposed, so it must not fail as a write, whose outcome would be reported as unknown. */
   #queueFailure(failure: Failure, write: Request, input: Buffer): true {
     this.#addRequest(Command.reply, write, input).failure = failure;
     return true;
   }
 
-  #start(slot: Slot, verdict: Command | Rejection | 'catchUp', request: Request, input: Buffer): void {
-    const { prefixes, replica } = this.#host;
+  #start(slot: Slot, verdict: Command | Rejection, request: Request, input: Buffer): void {
+    const { prefixes } = this.#host;
     if (isAdmitted(verdict)) {
       if (prefixes.isCounting) prefixes.countWrite(request, input);
       this.#replaceReply(slot, handlerOf(verdict).start(slot, this.#client, request, input));
-    } else if (verdict === 'catchUp') slot.startCatchUp(replica);
-    else this.#reject(slot, verdict, request);
+    } else this.#reject(slot, verdict, request);
   }
 
   #reject(slot: Slot, rejection: Rejection, request: Request): void {
-    const { number, identity } = request;
+    const { identity } = request;
     if (identity !== null && typeof rejection === 'object' && rejection.kind === 'quotaExceeded') {
       this.#client.copyOf(request)?.proposeRejection(slot, rejection.message);
       return;
     }
-    // Without its session, a numbered write has not made the node catch up, so the cluster may need no upgrade.
-    const isUncertain = typeof rejection === 'object' && rejection.kind === 'needsUpgrade' && number > 0;
-    this.#replaceReply(slot, isUncertain && !this.#client.session.isOpen ? 'noSession' : rejection);
+    this.#replaceReply(slot, rejection);
   }
 
   /** Applies the outcome of the request at the head of the queue to the connection, before its reply is written. */

@@ -26,7 +26,7 @@ interface ReaderOwner {
   onLoginFailed(user: string): void;
 }
 
-/** How `raftkv` commands start a connection. Older nodes ignore the word. */
+/** How `raftkv` commands start a connection. */
 const OPERATOR_GREETING = /^mn (notice cluster )?operator\b/;
 const OPERATOR_GREETING_BYTES_MAX = 32;
 /** What telnet sends for Ctrl-C, Ctrl-Z or Ctrl-\: IAC, a command, and IAC DO TIMING-MARK (RFC 860). */

@@ -1,4 +1,4 @@
-import { AUTHOR_LEVEL, Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
+import { Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import type { SessionRequest } from '../../requests/arguments.ts';
 import { EMPTY_REPLY } from '../../requests/request.ts';
@@ -21,8 +21,6 @@ export class ConnectionSession {
   #lastUsedNumber = 0;
   /** The last write that the pending `session` command abandons, unless it has been applied. */
   #lastAbandonedNumber = 0;
-  /** Whether the pending `session` command has a user, but may reach the log without an author. */
-  #mayLackAuthor = false;
 
   constructor(replica: Replica, writeProposer: Proposer) {
     this.#writeProposer = writeProposer;
@@ -65,12 +63,8 @@ export class ConnectionSession {
 
   /** Applies the result of a `session` command to this connection, and returns the reply. */
   finishSessionCommand(slot: Slot): ConnectionReplyStatus {
-    // If the cluster turns out to have sessions, the client should retry.
     if (slot.execution === 'catchUp')
       return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
-    // If this node had not applied the level entry yet, even the session's owner was rejected. A retry has an author.
-    if (slot.code === 'sessionEnded' && this.#mayLackAuthor && this.#replica.status().level >= AUTHOR_LEVEL)
-      return 'retry';
     if (slot.code !== 'number' && slot.code !== 'ok') return slot.code;
     if (slot.detail?.kind !== 'session') {
       this.#sessionPosition = null;
@@ -84,6 +78,11 @@ export class ConnectionSession {
 
   /** Proposes a `session` command. Returns the reply instead if there is nothing to propose. */
   startSessionCommand(slot: Slot, request: SessionRequest): ConnectionReplyStatus | null {
+    // A node that has applied nothing yet, such as a wiped one, would take a live session for another cluster's.
+    if (!this.#replica.mayPropose(Op.beginSession)) {
+      slot.startCatchUp(this.#replica);
+      return null;
+    }
     this.#lastAbandonedNumber = request.action === 'resume' ? request.next - 1 : 0;
     switch (request.action) {
       case 'open':
@@ -105,7 +104,6 @@ export class ConnectionSession {
   #proposeSessionCommand(slot: Slot, op: Op, position: SessionPosition | null): null {
     scratchCommand.begin(op, EMPTY_REPLY, 0, 0);
     scratchCommand.session = position;
-    this.#mayLackAuthor = slot.user !== null && !this.#replica.mayPropose(Op.author);
     slot.startProposal();
     this.#replica.propose(scratchCommand, slot);
     return null;

@@ -12,7 +12,6 @@ import type { Grants } from '../access/grants.ts';
 import { buildWriteCommand } from '../requests/proposals.ts';
 import type { ConnectionReplyStatus } from '../requests/protocol.ts';
 import type { PortServices } from './connection-host.ts';
-import type { LevelCheck } from './level-check.ts';
 import { yieldsToWaiters } from './waiting-add.ts';
 
 /** Enough for a few small commands. */
@@ -26,7 +25,6 @@ const NEEDS_TRANSACTION: ReadonlySet<Command> = new Set([
   Command.sumDown,
 ]);
 
-type TransactionClient = Client & { readonly levelCheck: LevelCheck };
 type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
 
 /**
@@ -35,18 +33,16 @@ type TransactionHost = Pick<PortServices, 'denials' | 'flushGuard' | 'limits' | 
  * `commit`, because a client may send the whole transaction at once and expects a single reply.
  */
 export class ConnectionTransaction {
-  readonly #client: TransactionClient;
+  readonly #client: Client;
   readonly #host: TransactionHost;
   /** Null while no transaction is open. */
   #encoded: CommandList | null = null;
   #commands: Command[] = [];
-  /** A cluster never loses support for transactions, so once this is true, `begin` succeeds even with full disks. */
-  #isSupported = false;
   #respectsQueue = false;
   /** The error that `commit` will report; null while all commands are valid. */
   #commitError: ConnectionReplyStatus | null = null;
 
-  constructor(client: TransactionClient, host: TransactionHost) {
+  constructor(client: Client, host: TransactionHost) {
     this.#client = client;
     this.#host = host;
   }
@@ -65,17 +61,14 @@ export class ConnectionTransaction {
   }
 
   /**
-   * Handles a request that the transaction can settle without the cluster. Returns its reply, `queued` for a
-   * buffered command, or `mustWait` until the cluster level is known. Returns null for any other request, which the
-   * caller must execute.
+   * Handles a request that the transaction can settle without the cluster. Returns its reply, or `queued` for a
+   * buffered command. Returns null for any other request, which the caller must execute.
    */
-  tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | 'mustWait' | null {
+  tryHandleLocally(parser: Request, input: Buffer): ConnectionReplyStatus | 'queued' | null {
     const { command } = parser;
     if (this.#encoded === null) {
       if (NEEDS_TRANSACTION.has(command)) return 'noTransaction';
-      if (command !== Command.begin) return null;
-      this.#isSupported ||= this.#host.replica.mayPropose(Op.transaction);
-      return this.#isSupported ? this.#begin() : null;
+      return command === Command.begin ? this.#begin() : null;
     }
     if (command === Command.commit) {
       if (this.#commitError === null) return null;
@@ -87,13 +80,8 @@ export class ConnectionTransaction {
       this.discard();
       return 'ok';
     }
-    return this.#bufferCommand(this.#encoded, parser, input);
-  }
-
-  /** Completes a `begin` that had to wait until the node had caught up and knew the cluster level. */
-  finishBegin(): ConnectionReplyStatus {
-    this.#isSupported = this.#host.replica.status().level >= commandSpecOf(Command.begin).level.min;
-    return this.#isSupported ? this.#begin() : 'transactionsUnavailable';
+    if (this.#commitError === null) this.#bufferCommand(this.#encoded, parser, input);
+    return 'queued';
   }
 
   /** Ends the transaction and returns its commands. */
@@ -132,25 +120,16 @@ export class ConnectionTransaction {
     return 'ok';
   }
 
-  #bufferCommand(commands: CommandList, parser: Request, input: Buffer): 'queued' | 'mustWait' {
-    if (this.#commitError !== null) return 'queued';
+  #bufferCommand(commands: CommandList, parser: Request, input: Buffer): void {
     const cause = transactionRejectionOf(parser) ?? this.#admitAndEncode(commands, parser, input);
     if (cause === null) this.#commands.push(parser.command);
-    else if (cause === 'levelUnknown') {
-      if (this.#client.levelCheck.startUnlessFailed() === null) return 'mustWait';
-      this.#commitError = 'retry';
-    } else this.#commitError = { kind: 'notCommitted', position: this.#commands.length + 1, cause };
-    return 'queued';
+    else this.#commitError = { kind: 'notCommitted', position: this.#commands.length + 1, cause };
   }
 
-  #admitAndEncode(
-    commands: CommandList,
-    parser: Request,
-    input: Buffer,
-  ): ConnectionReplyStatus | 'levelUnknown' | null {
+  #admitAndEncode(commands: CommandList, parser: Request, input: Buffer): ConnectionReplyStatus | null {
     const { limits, memory, prefixes } = this.#host;
     const verdict = admit(parser.command, parser, input, this.#client, this.#host);
-    if ((typeof verdict === 'object' && verdict.kind !== 'failed') || verdict === 'levelUnknown') return verdict;
+    if (typeof verdict === 'object' && verdict.kind !== 'failed') return verdict;
     const op = isAdmitted(verdict) ? transactionOpOf(verdict) : null;
     if (op === null || waitOf(parser) !== null || (op === Op.guard && commands.count > 0)) return 'notInTransaction';
     const write = buildWriteCommand(op, parser, input);

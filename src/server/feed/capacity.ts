@@ -20,7 +20,6 @@ interface CapacityUsage {
 
 export interface CapacityProblem {
   readonly resource: Resource;
-  /** Must not contain "; ", at which the commands of version 0.4.0 split the problems in a status. */
   readonly message: string;
 }
 

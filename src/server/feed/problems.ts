@@ -37,7 +37,6 @@ export function findNodeProblems(
   const { id, reason, reported, isRecovering, appliedIndex, certificateExpiryMs } = report;
   const problems: string[] = [];
   if (reason !== '' && !reported.includes(reason)) problems.push(`node ${id} is not ready: ${reason}`);
-  // Version 0.1.0 reports a recovering node as ready.
   if (isRecovering && reason === '') problems.push(`node ${id} cannot vote until it has received all data`);
   const lag = appliedIndex === null ? 0 : commitIndex - appliedIndex;
   if (lag > lagMax) problems.push(`node ${id} is ${lag} log entries behind`);

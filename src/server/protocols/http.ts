@@ -110,14 +110,6 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'requestLate') return REQUEST_DELAYED;
   if (status === 'tooManyRequestIds') return REQUEST_IDS_FULL;
   if (status === 'stopping') return NODE_STOPPING_REPLY;
-  if (status === 'transactionsUnavailable') return TRANSACTIONS_UNAVAILABLE;
-  if (typeof status === 'object' && status.kind === 'needsUpgrade')
-    return errorReply({
-      status: 503,
-      error: `nothing was changed: the cluster cannot ${status.action} yet`,
-      remedy: 'Upgrade all nodes, then run `raftkv upgrade finish`. If the cluster was created moments ago, retry.',
-      reason: 'UPGRADE_NEEDED',
-    });
   if (typeof status === 'object' && status.kind === 'quotaExceeded')
     return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
   if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
@@ -345,10 +337,6 @@ function rejectionReplyOf(slot: Slot, code: ResultCode): Buffer | null {
   }
 }
 
-const TRANSACTIONS_UNAVAILABLE = notDoneReply(
-  'this node has just started, the disks are full, or an upgrade is not finished',
-);
-
 function writeTransaction(slot: Slot, context: ReplyContext): void {
   const { detail } = slot;
   if (detail?.kind === 'commit') {
@@ -356,7 +344,7 @@ function writeTransaction(slot: Slot, context: ReplyContext): void {
     writeEncodedResponse(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
   } else if (detail?.kind === 'refusal')
     writeEncodedResponse(slot, notCommittedReply(detail.position, detail.reason), context);
-  else writeEncodedResponse(slot, TRANSACTIONS_UNAVAILABLE, context);
+  else throw new Error(`no HTTP transaction has the result ${slot.code}`);
 }
 
 /** Remedies for some of the reasons why an operation of a transaction can fail. */

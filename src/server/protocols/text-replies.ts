@@ -68,7 +68,6 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
   noSession: replies.NO_SESSION,
   sessionsUnavailable: replies.SESSIONS_NOT_READY,
   noTransaction: replies.NO_TRANSACTION,
-  transactionsUnavailable: replies.TRANSACTIONS_NOT_READY,
   notInTransaction: replies.NOT_IN_TRANSACTION,
   transactionTooLarge: replies.TRANSACTION_TOO_LARGE,
   subscribed: replies.NOT_ALLOWED_WHILE_SUBSCRIBED,
@@ -98,8 +97,6 @@ export function encodeStatus(status: ConnectionReplyStatus): Buffer {
     case 'quotaExceeded':
     case 'userAtLimit':
       return Buffer.from(`SERVER_ERROR ${status.message}\r\n`);
-    case 'needsUpgrade':
-      return replies.upgradeRequiredReply(status.action);
     case 'notCommitted':
       return Buffer.concat([Buffer.from(`NOT_COMMITTED ${status.position} `), encodeStatus(status.cause)]);
     case 'handledByParser':

@@ -1,7 +1,7 @@
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { Command, LevelRejection } from '../../requests/commands.ts';
+import type { Command } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import type { AnonymousRequestKind, Request } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
@@ -78,7 +78,7 @@ export type ConnectionReplyStatus =
   /** The node is shutting down, and has not executed the request. */
   'stopping' | 'flushDisabled' | Denial | QuotaRejection | ConnectionRejection | ExtensionStatus;
 
-/** The replies to sessions, interactive transactions, stream commands and `keep`, which not every protocol offers. */
+/** The replies to sessions, interactive transactions and stream commands, which not every protocol offers. */
 export type ExtensionStatus =
   | ResultCode
   | 'malformed'
@@ -87,7 +87,6 @@ export type ExtensionStatus =
   | 'noSession'
   | 'sessionsUnavailable'
   | 'noTransaction'
-  | 'transactionsUnavailable'
   | 'notInTransaction'
   | 'transactionTooLarge'
   /** The request is not allowed while the connection has a subscription. */
@@ -103,7 +102,6 @@ export type ExtensionStatus =
   | 'stopped'
   | { readonly kind: 'noticePromised'; readonly clusterTag: string; readonly clusterNotice: Buffer | null }
   | { readonly kind: 'sessionOpened'; readonly clusterTag: string; readonly sessionId: number; readonly last: number }
-  | LevelRejection
   /** `position` counts the commands of the transaction from 1. */
   | { readonly kind: 'notCommitted'; readonly position: number; readonly cause: ConnectionReplyStatus }
   /** A transaction contains a request that the parser replies to by itself, usually with a syntax error. */

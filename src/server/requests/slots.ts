@@ -52,7 +52,7 @@ type Execution =
   | 'read'
   /** Through the log. From here on, a failure does not prove that nothing was changed. */
   | 'proposed'
-  /** Not at all: the node performs a linearizable read instead, to learn the cluster level. */
+  /** Not at all: the node performs a linearizable read instead, to catch up with the leader. */
   | 'catchUp';
 
 /** How far a reply got before it had to wait for the client or for the next time slice. */

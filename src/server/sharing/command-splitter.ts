@@ -12,7 +12,7 @@ const scratchPartCommand = new WriteCommand();
 /**
  * Proposes the writes of a node's clients. A large command is split into parts, so that other clients' writes can be
  * committed in between (docs/internals/design/raft.md, "Large commands are sent in parts"). Only one command is split
- * at a time. Others are proposed whole, as are all commands while the cluster level is too low for parts.
+ * at a time. Others are proposed whole, as are all commands while the node may not propose parts.
  *
  * - A replica's buffer is always a prefix of one command (`kv/sessions.ts`): a first part resets it, an out-of-sequence
  *   part is ignored, and a new session starts empty.

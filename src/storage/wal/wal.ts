@@ -44,7 +44,7 @@ export interface WalOptions<Sink extends RecoverySink> extends Omit<RecoverLogOp
   readonly onFatal: (error: RaftkvError) => void;
   /** Called when `Wal.full` changes, possibly before `openWal` has returned. */
   readonly onFull: (full: boolean) => void;
-  /** Returns the format version for new segments. Defaults to the oldest supported version. */
+  /** Returns the format version for new segments; the newest by default. Tests use it to create old logs. */
   readonly version?: () => number;
   readonly limits?: Partial<WalLimits>;
 }
@@ -68,7 +68,7 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   const settings: SegmentedWalOptions = {
     ...options,
     limits,
-    version: options.version ?? (() => LOG_VERSIONS.oldest),
+    version: options.version ?? (() => LOG_VERSIONS.newest),
     onFull: (full) => {
       if (full) logger.warn({ directory }, 'the disk is full: log writes wait for space');
       else logger.info({ directory }, 'the disk has space for the log again');

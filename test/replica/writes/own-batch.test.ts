@@ -1,5 +1,4 @@
 import { beforeEach, expect, it } from 'vitest';
-import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { LocalWriteBatch } from '../../../src/replica/writes/proposer.ts';
@@ -16,15 +15,10 @@ beforeEach(() => {
 /** Returns the bytes that were passed to the transport. */
 function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
   let offered: Buffer = Buffer.alloc(0);
-  const isTaken = batch.send(
-    sessionId,
-    sequence,
-    (its) => {
-      offered = its;
-      return hasRoom;
-    },
-    FIRST_LEVEL,
-  );
+  const isTaken = batch.send(sessionId, sequence, (its) => {
+    offered = its;
+    return hasRoom;
+  });
   expect(isTaken).toBe(hasRoom);
   return offered;
 }

@@ -60,7 +60,7 @@ describe('the writes of a node', () => {
     writes.closeBatchIfReady(5);
     addBatch(6);
     const bytes: Buffer[] = [];
-    for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0, FIRST_LEVEL);
+    for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
     const { itemBytesMax, storeBytesMax } = LIMITS;
     const common = { timeMs: 0, proposer: SELF, sessionId: 8, sequence: 1, itemBytesMax, storeBytesMax };
     expect(bytes.map((each) => readBatchHeader(each, ENTRY_HEADER_BYTES))).toEqual([
@@ -70,21 +70,20 @@ describe('the writes of a node', () => {
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([2, 5 + TIMING.requestTimeoutMs]);
   });
 
-  it('have their authors if the cluster level allows it when they are sent or resent', () => {
+  it('have their authors when they are sent or resent', () => {
     for (const nowMs of [5, 6]) {
       writes.propose(commandOf(Op.set, 'k', 'v'), Object.assign(new Request(), { author: 'shop' }));
       writes.closeBatchIfReady(nowMs);
     }
-    const sendAt = (level: number) => {
+    const send = () => {
       const sent: Buffer[] = [];
       writes.batches.markAllUnsent();
-      writes.batches.sendUnsentBatches((bytes) => sent.push(bytes) > 0, level);
+      writes.batches.sendUnsentBatches((bytes) => sent.push(bytes) > 0);
       return sent.map((bytes) => ({ ...validateBatch(bytes, ENTRY_HEADER_BYTES), isNamed: bytes.includes('shop') }));
     };
-    const batches = (level: number, isNamed: boolean) =>
-      [1, 2].map((sequence) => ({ sequence, count: 1, level, isNamed }));
-    expect(sendAt(AUTHOR_LEVEL - 1)).toMatchObject(batches(FIRST_LEVEL, false));
-    expect(sendAt(AUTHOR_LEVEL)).toMatchObject(batches(AUTHOR_LEVEL, true));
+    const batches = [1, 2].map((sequence) => ({ sequence, count: 1, level: AUTHOR_LEVEL, isNamed: true }));
+    expect(send()).toMatchObject(batches);
+    expect(send()).toMatchObject(batches);
   });
 
   it('share a batch while clients keep connecting, timed from the first write', () => {

@@ -16,8 +16,8 @@ async function timeOut(command: string, replica: FakeReplica) {
   return { reply, failedReads: failed_reads.timeout, failedWrites: failed_writes.timeout };
 }
 
-it.each(['session', 'begin'])('reports a `%s` that was never proposed as a failed read', async (command) => {
-  expect(await timeOut(command, new FakeReplica({ level: FIRST_LEVEL }))).toEqual({
+it('reports a `session` that was never proposed as a failed read', async () => {
+  expect(await timeOut('session', new FakeReplica({ level: FIRST_LEVEL }))).toEqual({
     reply: 'SERVER_ERROR no quorum\r\n',
     failedReads: 1,
     failedWrites: 0,

@@ -436,29 +436,6 @@ describe('a transaction over HTTP', () => {
     ]);
     expect(responses.map(({ status }) => status)).toEqual(Array(8).fill(400));
   });
-
-  it('proposes no operation that the cluster level lacks', async () => {
-    const { port, ask } = await serveHttp({}, new FakeReplica({ level: 5 }));
-    for (const fields of [{ op: 'sumup' }, { op: 'sumdown' }, { op: 'set', value: '1', keepTtl: true }])
-      expect(
-        (
-          await post(port, [
-            { op: 'delete', key: 'b' },
-            { key: 'a', ...fields },
-          ])
-        ).status,
-      ).toBe(503);
-    expect(await ask('PUT /items/a?keepTtl=true', { body: '1' })).toMatchObject({
-      status: 503,
-      body: expect.stringContaining('upgrade finish'),
-    });
-    expect((await post(port, [{ op: 'check', key: 'a', cas: '0' }])).status).toBe(200);
-  });
-
-  it('fails with a temporary error below its cluster level', async () => {
-    const { port } = await serveHttp({}, new FakeReplica({ level: 4 }));
-    expect((await post(port, [{ op: 'delete', key: 'a' }])).status).toBe(503);
-  });
 });
 
 describe('a response over HTTP', () => {

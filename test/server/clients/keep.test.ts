@@ -1,9 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { highestSupportedLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
-import { turn } from '../../support/text-client.ts';
 
 const ITEM_BYTES_MAX = 2000;
 const STORE_BYTES_MAX = 1000;
@@ -11,8 +9,8 @@ const OVERFILLS = 'x'.repeat(STORE_BYTES_MAX);
 const TOO_LARGE = 'x'.repeat(ITEM_BYTES_MAX);
 
 /** A small store that holds `k`, with the CAS value 1 and a TTL. */
-async function newStore(level = highestSupportedLevel()) {
-  const replica = new FakeReplica({ level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
+async function newStore() {
+  const replica = new FakeReplica({ itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const http = { host: '127.0.0.1', port: 0, ownHost: 'node-1', origins: [] };
   const { server, port } = await serveStore({ itemBytesMax: ITEM_BYTES_MAX }, replica, { http });
   const client = await newClient(port);
@@ -75,75 +73,5 @@ describe('keepttl and the exptime `keep`', () => {
   it('apply only to set and cas', async () => {
     const { send } = await newStore();
     expect(await send('replace k 0 keep 3', 'new')).toEqual(['CLIENT_ERROR bad command line format']);
-  });
-});
-
-describe('below cluster level 6', () => {
-  it('the options fall back to the operations of memcached', async () => {
-    const { replica, send, httpPort } = await newStore(5);
-    const replies = await send('cas k 0 5 1 1 keepttl', 'x', 'set k 0 5 1 keepttl', 'x', 'set k 0 0 1 keepold', 'x');
-    expect(replies).toEqual(['STORED', 'STORED', 'STORED']);
-    expect((await ask(httpPort, 'PUT /items/k', { body: 'x' })).status).toBe(204);
-    expect(replica.proposals).toEqual(['cas k', 'set k', 'set k', 'set k']);
-  });
-
-  it('the exptime `keep` is rejected without a proposal', async () => {
-    const { replica, send } = await newStore(5);
-    const error = 'SERVER_ERROR cannot keep the TTL: an upgrade is not finished';
-    const replies = await send('set k 0 keep 1', 'x', 'set k 0 keep 1 noreply', 'x', 'cas k 0 keep 1 1', 'x');
-    expect(replies).toEqual([error, error]);
-    expect(await send('begin', 'set k 0 keep 1', 'x', 'commit')).toEqual(['OK', `NOT_COMMITTED 1 ${error}`]);
-    expect(replica.proposals).toEqual([]);
-    expect(await send('delete k')).toEqual(['DELETED']);
-  });
-});
-
-describe('a node that has not applied the level entry yet', () => {
-  it('catches up before it chooses the operation, so a rejected PUT keeps the old value', async () => {
-    const { replica, httpPort } = await newStore(5);
-    replica.hold = true;
-    const response = ask(httpPort, 'PUT /items/k', { body: OVERFILLS });
-    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
-    replica.machine.raiseLevel(highestSupportedLevel());
-    replica.release();
-    expect((await response).status).toBe(507);
-    expect(replica.get('k')?.value).toBe('old');
-  });
-
-  it.each(['0', 'keep'])(
-    'catches up inside a transaction, so a set with the exptime %s keeps the TTL',
-    async (exptime) => {
-      const { replica, send } = await newStore(5);
-      const expiresAtMs = replica.get('k')?.expiresAtMs;
-      replica.hold = true;
-      const replies = send('begin', `set k 0 ${exptime} 1${exptime === '0' ? ' keepttl' : ''}`, 'x', 'commit');
-      while (replica.pendingReads + replica.pendingWrites === 0) await turn();
-      replica.machine.raiseLevel(highestSupportedLevel());
-      replica.release();
-      expect(await replies).toEqual(['OK', 'STORED', 'COMMITTED 2']);
-      expect(replica.get('k')?.expiresAtMs).toBe(expiresAtMs);
-    },
-  );
-
-  it('commits no part of a transaction if it cannot catch up', async () => {
-    const { replica, send } = await newStore(5);
-    replica.hold = true;
-    const replies = send('begin', 'delete a', 'set k 0 0 1 keepttl', 'x', 'delete b', 'commit');
-    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
-    replica.fail('timeout');
-    replica.release();
-    expect(await replies).toEqual(['OK', 'SERVER_ERROR no quorum']);
-    expect(replica.proposals).toEqual([]);
-  });
-
-  it('fails the write with a known outcome if it cannot catch up, and then serves the next one', async () => {
-    const { replica, send } = await newStore(5);
-    replica.hold = true;
-    const replies = send('set a 0 0 1 keepold', 'x', 'set b 0 0 1 keepold', 'x', 'set c 0 0 1 keepold', 'x');
-    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
-    replica.fail('timeout');
-    replica.release();
-    expect(await replies).toEqual(['SERVER_ERROR no quorum', 'STORED', 'STORED']);
-    expect([replica.proposals, replica.reads]).toEqual([['set b', 'set c'], 2]);
   });
 });

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { REQUEST_ID_LEVEL } from '../../../src/base/versions.ts';
 import { newClient } from '../../support/client-port.ts';
 import { ask, type HttpRequest } from '../../support/http-client.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -179,26 +178,6 @@ describe('a request ID', () => {
     expect((await send('POST /transactions', COUNT)).body).toContain('["4"]');
     pass(720);
     expect((await copy(4)).body).toContain('["5"]');
-  });
-
-  it('is refused below its cluster level, but not by a node that merely has to catch up', async () => {
-    const { send, replica } = await serve({}, { level: 8 });
-    await send('PUT /items/lock', { body: 'held' });
-    replica.proposals = [];
-    for (const what of ['PUT /items/a?', 'PUT /items/lock?waitMs=1&']) {
-      const response = await send(`${what}requestId=1`, { body: 'v', headers: ABSENT });
-      expect([reasonOf(response), response.body]).toEqual([
-        '503 UPGRADE_NEEDED',
-        expect.stringContaining('upgrade finish'),
-      ]);
-    }
-    expect(replica.proposals).toEqual([]);
-    replica.hold = true;
-    const early = send('PUT /items/a?requestId=1', { body: 'v' });
-    await expect.poll(() => replica.pendingReads, PATIENCE).toBe(1);
-    replica.machine.raiseLevel(REQUEST_ID_LEVEL);
-    replica.release();
-    expect((await early).status).toBe(204);
   });
 });
 

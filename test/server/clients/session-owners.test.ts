@@ -1,5 +1,4 @@
-import { expect, it, vi } from 'vitest';
-import { AUTHOR_LEVEL } from '../../../src/kv/operations/operations.ts';
+import { expect, it } from 'vitest';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
@@ -65,24 +64,4 @@ it('a session of an anonymous client continues on a node that has no logins yet'
   const id = idIn(await (await connect(port, null))('session'));
   const open = await serveStore({}, replica);
   expect(await (await connect(open.port, null))(`session ${id} 1`)).toBe(`OK ${id} 0`);
-});
-
-it('the owner is told to retry if a node that lags behind the cluster level omitted the author', async () => {
-  const { replica, port } = await serve();
-  const id = idIn(await (await connect(port, 'ann'))('session'));
-  const ann = await connect(port, 'ann');
-  const lag = vi.spyOn(replica.machine, 'level', 'get').mockReturnValue(AUTHOR_LEVEL - 1);
-  replica.hold = true;
-  const reply = ann(`session ${id} 1`);
-  await vi.waitUntil(() => replica.pendingWrites === 1, { timeout: 30_000 });
-  lag.mockRestore();
-  replica.release();
-  expect(await reply).toBe('SERVER_ERROR no quorum');
-  expect(await ann(`session ${id} 1`)).toBe(`OK ${id} 0`);
-});
-
-it('below the cluster level for authors, an unknown session has simply ended', async () => {
-  const { port } = await serve(new FakeReplica({ level: AUTHOR_LEVEL - 1 }));
-  const ann = await connect(port, 'ann');
-  expect(await ann(`session ${idIn(await ann('session'))}9 1`)).toBe(ENDED);
 });

@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it, vi } from 'vitest';
-import { PIPELINING_LEVEL } from '../../../src/base/versions.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { Denials } from '../../../src/server/access/denials.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
@@ -154,13 +153,9 @@ describe('a guarded transaction in a session', () => {
 describe('sums and guards', () => {
   const LINES = ['sumup n 1 0', 'sumdown n 1 0', 'guard n'];
 
-  it.each(LINES)('need a transaction and their cluster level: %s', async (line) => {
-    const { send, transact, replica } = await newStore({ level: PIPELINING_LEVEL - 1 });
+  it.each(LINES)('need a transaction: %s', async (line) => {
+    const { send, transact } = await newStore();
     expect(await send(line)).toEqual(['CLIENT_ERROR begin a transaction first: nothing was changed']);
-    expect(await transact(line, 'delete k')).toEqual([
-      `NOT_COMMITTED 1 SERVER_ERROR cannot use ${line.split(' ')[0]}: an upgrade is not finished`,
-    ]);
-    replica.machine.raiseLevel(PIPELINING_LEVEL);
     expect(await transact(line, 'delete k')).toContain('DELETED');
   });
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { FIRST_LEVEL, highestSupportedLevel } from '../../../src/base/versions.ts';
+import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -302,35 +302,9 @@ describe('a transaction in a session', () => {
 });
 
 describe('begin', () => {
-  const refusal = 'SERVER_ERROR no transactions now: an upgrade is not finished';
-
-  it('is rejected while the cluster level is too low, and the following commands run individually', async () => {
+  it('succeeds on a node that has applied nothing yet', async () => {
     const { port } = await serveStore({}, new FakeReplica({ level: FIRST_LEVEL }));
-    expect(await talk(port, 'begin', ...PUT_A, 'get a')).toEqual([refusal, 'STORED', 'VALUE a 0 1', 'x', 'END']);
-  });
-
-  it('catches up on a node that may not know the cluster level, while later requests wait', async () => {
-    const replica = new FakeReplica({ level: FIRST_LEVEL });
-    replica.hold = true;
-    const { port } = await serveStore({}, replica);
-    const client = await newClient(port);
-    client.send(`begin\r\n${PUT_A.join('\r\n')}\r\nversion\r\ncommit\r\n`);
-    while (replica.pendingReads === 0) await turn();
-    replica.machine.raiseLevel(highestSupportedLevel());
-    replica.release();
-    const answer = 'OK\r\nNOT_COMMITTED 2 CLIENT_ERROR this command can not be in a transaction\r\n';
-    expect(await client.reply('transaction\r\n')).toBe(answer);
-  });
-
-  it('fails if the node cannot catch up', async () => {
-    const replica = new FakeReplica({ level: FIRST_LEVEL });
-    replica.hold = true;
-    const { port } = await serveStore({}, replica);
-    const client = await newClient(port);
-    client.send('begin\r\nversion\r\n');
-    while (replica.pendingReads === 0) await turn();
-    replica.fail('timeout');
-    expect(await client.reply('45\r\n')).toBe('SERVER_ERROR no quorum\r\nVERSION 1.6.45\r\n');
+    expect(await talk(port, 'begin', 'abort')).toEqual(['OK', 'OK']);
   });
 
   it('succeeds while the disks are full, which commit then reports', async () => {

@@ -33,18 +33,3 @@ it('names a node that blocks the upgrade', () => {
     'the cluster level stays at 4: node 3 runs an older program',
   );
 });
-
-it('reports nothing about a new cluster that is still waiting for a node', () => {
-  expect(
-    describeUpgrade([{ id: 1, version: '0.4.0', lifecycle: 'uninitialized', level: 4, access: { users: '0a1b' } }]),
-  ).toBe('');
-});
-
-it('says that sessions are unprotected while a cluster with logins is below the level for authors', () => {
-  const at = (users: string | null, ...levels: number[]) =>
-    describeUpgrade(levels.map((level, i) => ({ id: i + 1, version: '0.3.0', level, access: { users } })));
-  expect(at('0a1b', 5, 5)).toBe(
-    "below cluster level 6, client sessions are unprotected (any user can take over another's) and writes have no author",
-  );
-  expect([at(null, 5, 5), at('0a1b', 5, 6), at('0a1b')]).toEqual(['', '', '']);
-});

@@ -44,13 +44,6 @@ export const authorMutants: readonly Mutant[] = [
     replace: 'return null;',
   },
   {
-    name: 'authors-below-level',
-    fault: 'sends authors before the cluster level allows them',
-    file: 'replica/writes/proposer.ts',
-    find: 'this.#hasAuthors && level < AUTHOR_LEVEL',
-    replace: 'this.#hasAuthors && level < AUTHOR_LEVEL - 1',
-  },
-  {
     name: 'anyone-resumes',
     fault: "lets any user resume another user's session",
     file: 'kv/client-sessions/table.ts',
@@ -91,14 +84,6 @@ export const authorMutants: readonly Mutant[] = [
     find: 'owner === ANONYMOUS',
     replace: 'true',
     test,
-  },
-  {
-    name: 'owner-rejected-by-lagging-node',
-    fault: 'tells the owner that a session has ended, because the node had not applied the level entry',
-    file: 'server/clients/session.ts',
-    find: 'slot.user !== null && !this.#replica.mayPropose(Op.author)',
-    replace: 'false',
-    test: 'test/server/clients/session-owners.test.ts',
   },
   {
     name: 'snapshot-without-owners',

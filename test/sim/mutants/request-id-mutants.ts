@@ -211,12 +211,4 @@ export const requestIdMutants: readonly Mutant[] = [
     replace: '',
     test: TABLE_TEST,
   },
-  {
-    name: 'request-id-below-level',
-    fault: 'proposes a request ID that an older node cannot apply',
-    file: 'server/access/admission.ts',
-    within: 'admitRequestId',
-    body: 'return null;',
-    test: HTTP_TEST,
-  },
 ];

@@ -11,14 +11,6 @@ export const serverMutants: readonly Mutant[] = [
     replace: "if (slot.argument?.kind !== 'listing') pendingReads.add(slot, replica);",
   },
   {
-    name: 'put-before-level',
-    fault: 'proposes a put before the cluster has reached its level',
-    file: 'server/access/admission.ts',
-    within: 'hasClusterLevel',
-    body: 'return cluster.status().level > 0;',
-    test: 'test/server/clients/keep.test.ts',
-  },
-  {
     name: 'read-unconfirmed',
     fault: 'serves reads from its applied state without confirming them with the leader',
     file: 'server/clients/pending-reads.ts',
