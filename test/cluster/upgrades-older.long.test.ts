@@ -58,7 +58,7 @@ it('a node left running an old release is refused with the steps to take, and do
   await Promise.all([1, 2].map((id) => cluster.serving(id)));
   const { term } = (await cluster.status(1)) ?? {};
   for (const id of [1, 2]) {
-    await logged(id, from, 'PEER_REFUSED', 'node 3 speaks only', 'stop all nodes');
+    await logged(id, from, 'PEER_REFUSED', 'node 3 speaks only', 'save a backup', 'stop all nodes, install');
     const client = await cluster.connect(id);
     expect(await client.set(`by${id}`, 'x')).toBe('STORED');
   }

@@ -1,6 +1,15 @@
 /** Runs `npm run explore` and `npm run findings` in a clone, in which the tests plant bugs and change generators. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -78,6 +87,8 @@ it('a known finding is worse if the client then rejects every call for a minute'
   cpSync(known.replace('/known/', '/fixed/'), known);
   rmSync(join(clone, 'src'), { recursive: true });
   cpSync(join(checkOut('1.3.0', 'src'), 'src'), join(clone, 'src'), { recursive: true });
+  // The simulator imports the base level, which 1.3.0 lacks.
+  appendFileSync(join(clone, 'src/base/versions.ts'), 'export const baseLevel = () => FIRST_LEVEL;\n');
   const insertAfter = (file: string, anchor: string, code: string) => {
     const path = join(clone, file);
     const source = readFileSync(path, 'utf8');
@@ -98,5 +109,6 @@ it('a known finding is worse if the client then rejects every call for a minute'
     "if (this.#settings.clock.monotonicMs() < this.#rejectsUntilMs) return Promise.reject(notDoneError('no', 'BACKLOG'));",
   );
   const stdout = expect.stringMatching(/against 30510c61, flow \w has \d+ failed calls instead of/);
-  expect(run('findings', known)).toMatchObject({ status: 1, stdout });
+  const result = run('findings', known);
+  expect(result, result.stderr).toMatchObject({ status: 1, stdout });
 });
