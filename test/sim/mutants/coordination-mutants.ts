@@ -82,7 +82,7 @@ export const coordinationMutants: readonly Mutant[] = [
     within: 'renewItem',
     find: 'isTouch ? unique : readUniqueOf(client, key, value)',
     replace: 'unique',
-    test: 'test/coordination/lock.test.ts',
+    test: 'test/client/renewal.test.ts',
   },
   {
     name: 'failed-renewal-waits-interval',
