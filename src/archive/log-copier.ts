@@ -169,6 +169,6 @@ export function unreachableSourceError(lines: readonly string[]): RaftkvError {
   return new RaftkvError(
     'PEER_UNREACHABLE',
     `no node can send its log:\n${lines.join('\n')}`,
-    'Run `raftkv status` to see which nodes are up. Reading the log requires version 0.3.0 and full admin access.',
+    'Run `raftkv status` to see which nodes are up. Reading the log requires full admin access.',
   );
 }

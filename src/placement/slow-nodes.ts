@@ -55,7 +55,7 @@ export class SlowNodes {
     return `node ${id} is slow: it reaches a majority in ${ownMs} ms, and node ${fastest} in ${bestMs} ms`;
   }
 
-  /** Unmeasured connections, such as those of older releases, count in favor of `id` and against the others. */
+  /** Unmeasured connections count in favor of `id` and against the others. */
   #fasterThan(id: NodeId): NodeId[] {
     if (this.#reports.get(id)?.isBusy) return [];
     const ownMs = this.#majorityMs(id, 0);

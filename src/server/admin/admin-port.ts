@@ -137,13 +137,13 @@ export interface StatusBody extends NodeIdentity {
   /** When this node's certificate chain expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   /**
-   * Fingerprints for comparing nodes; absent before version 0.3.0. Each is null if its file is not configured, and
-   * `passwords` also unless the caller has full admin access.
+   * Fingerprints for comparing nodes. Each is null if its file is not configured, and `passwords` also unless
+   * the caller has full admin access.
    */
   readonly access?: Readonly<Record<'users' | 'passwords' | 'permissions', string | null>>;
-  /** Empty if a full store fits in the node's memory; absent before version 1.0.0. */
+  /** Empty if a full store fits in the node's memory. */
   readonly memoryWarning?: string | undefined;
-  /** Why the node serves without its optional HTTP port; empty if it does not. Absent before version 1.3.1. */
+  /** Why the node serves without its optional HTTP port; empty if it does not. */
   readonly httpWarning?: string | undefined;
   readonly replica: NodeStatus | null;
 }

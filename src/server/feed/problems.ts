@@ -57,7 +57,6 @@ export function findStoreProblems(storeBytes: number, storeBytesMax: number): st
 interface NodeConnectivity {
   readonly id: number;
   readonly peersConnected: readonly number[];
-  /** Not reported by version 0.1.0. */
   readonly peersMissing?: readonly MissingPeer[] | undefined;
 }
 

@@ -10,11 +10,11 @@ import type { CapacityProblem, Resource } from './capacity.ts';
 
 /** The replica's status, extended with the problems of the node's other components. */
 export interface NodeStatus extends ReplicaStatus {
-  /** The resources whose exhaustion makes this node reject requests; absent before version 0.4.0. */
+  /** The resources whose exhaustion makes this node reject requests. */
   readonly full?: readonly Resource[];
   /** `healthProblem` without the problems of `full`. */
   readonly replicaProblem: string;
-  /** Absent before version 1.2.0, and until the client port is open. */
+  /** Absent until the client port is open. */
   readonly requestIds?: RequestIdsSummary | undefined;
 }
 

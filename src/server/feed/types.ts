@@ -60,7 +60,7 @@ const historyPointSchema = z.object({
  */
 export const nodeSampleSchema = z.object({
   version: textSchema,
-  /** The output of `raftkv --version`. Version 0.1.0 omits this and all other optional fields. */
+  /** The output of `raftkv --version`. */
   build: z.optional(textSchema),
   /**
    * The cluster level (feature version) as of the last applied entry; see docs/internals/formats.md. `nextLevel` is the
@@ -77,11 +77,11 @@ export const nodeSampleSchema = z.object({
   reason: textSchema,
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: textSchema,
-  /** What is full, so that the node rejects requests: a `Resource`. Added in version 0.4.0. */
+  /** What is full, so that the node rejects requests: a `Resource`. */
   full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
-  /** See `ReplicaStatus`. Added in version 0.6.0. */
+  /** See `ReplicaStatus`. */
   slowness: z.optional(textSchema),
   /**
    * The Raft role as in `/status`, except for non-voting nodes, which report `learner`, `recovering` or
@@ -138,7 +138,7 @@ export const nodeSampleSchema = z.object({
   pendingReads: nonNegativeSchema,
   /** Resident memory of the process. */
   memoryBytes: nonNegativeSchema,
-  /** The cumulative number and duration of this node's stalls. Added in version 0.3.0. */
+  /** The cumulative number and duration of this node's stalls. */
   stalls: z.optional(z.object({ count: nonNegativeSchema, totalMs: nonNegativeSchema })),
   /**
    * Cumulative counts of client requests to this node, by kind; `get` counts keys. Compute rates from the difference
