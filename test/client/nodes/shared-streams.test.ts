@@ -85,7 +85,11 @@ describe('the subscriptions of a client', () => {
       node.isFull = isFull;
       node.disconnect();
       await run(2000);
-      if (isFull) await expect(streams.followShared('d', stop.signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
+      if (isFull) {
+        const refused = streams.followShared('d', stop.signal).catch((error) => error);
+        await run(100);
+        expect(await refused).toMatchObject({ code: 'NOT_DONE' });
+      }
       expect([node.sockets.size, ...statuses()]).toEqual([connections, 'connected', 'connected', 'ended']);
     }
   });
