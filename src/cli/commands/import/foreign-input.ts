@@ -9,6 +9,8 @@ import { DUMP_COMMANDS, type ImportFormat } from './dump-formats.ts';
 /** Covers the first item's key and the field names after it, even in UTF-16. */
 const HEAD_BYTES = 2_048;
 
+const GZIP_SIGNATURE = '\x1f\x8b';
+
 /** The patterns apply to the start of the input, without the zero bytes of UTF-16 or a byte-order mark. */
 const STORES = [
   {
@@ -38,7 +40,7 @@ const STORES = [
   },
 ];
 
-/** Runs `read`, and replaces its IMPORT_INVALID error if the input is from another store than `format` says. */
+/** Runs `read`, and replaces its IMPORT_INVALID error if the input is compressed, or not from `format`'s store. */
 export async function explainForeignInput(
   input: AsyncIterable<Buffer>,
   format: ImportFormat,
@@ -55,6 +57,10 @@ export async function explainForeignInput(
     await read(recordHead());
   } catch (error) {
     if (!(error instanceof RaftkvError) || error.code !== 'IMPORT_INVALID') throw error;
+    if (head.startsWith(GZIP_SIGNATURE)) {
+      const message = 'the input is compressed with gzip; nothing was imported';
+      throw new RaftkvError('IMPORT_INVALID', message, 'Run `gunzip -c FILE | raftkv import -`.', error);
+    }
     const start = head.replaceAll('\0', '').replace(/^[\s\x80-\xff]+/, '');
     const store = STORES.find(({ patterns }) => patterns.some((pattern) => pattern.test(start)));
     if (store === undefined || store.name.toLowerCase() === format) throw error;

@@ -1,3 +1,4 @@
+import { RaftkvError } from '../../../base/errors.ts';
 import { joinWithCrlf } from '../../../client/items.ts';
 import type { Sender } from '../../../client/nodes/failover.ts';
 import { absoluteExptime, base64Key } from '../../../memcached/encoding.ts';
@@ -74,7 +75,12 @@ export class ImportTarget {
     const commands = ['begin', `check ${first} 0`, `check ${first} 1`, ...names.map((name) => `touch ${name} 0`)];
     const body = `${commands.join('\r\n')}\r\n`;
     const shape = { lastLine: COMMIT_LAST_LINE_PATTERN, numberAt: body.length };
-    await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'once', shape);
+    try {
+      await this.#sender.send([], Buffer.from(`${body}commit\r\n`, 'latin1'), 'once', shape);
+    } catch (error) {
+      // A dry run needs no disk space, and an import reports the full disks at its first write.
+      if (!(error instanceof RaftkvError) || error.reason !== 'DISK_FULL') throw error;
+    }
   }
 }
 

@@ -106,7 +106,7 @@ describe('raftkv import', () => {
     expect((await importText(cluster, 'x\n'.repeat(25))).stderr).toMatch(
       /25 invalid lines.*(\n.*){10}\n {2}and 15 more/,
     );
-    expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('save it as uncompressed UTF-8');
+    expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('gunzip -c');
   });
 
   it('stops reading a file that is in another format', async () => {
@@ -157,6 +157,16 @@ describe('raftkv import', () => {
     expect(result).toMatchObject({ code: 1, added: 300, replaced: 0, notImported: 300, complete: false });
     expect(result.stderr).toContain('the store is full');
     expect([cluster.replica.machine.items, cluster.replica.get('k1400')?.value]).toEqual([301, 'y']);
+  });
+
+  it('completes a dry run with a login while the disks are full', async () => {
+    const cluster = await serveCluster();
+    const run = commandFor([await cluster.withUsers({ app: { write: ['k'] } })], 'app');
+    vi.spyOn(cluster.replica, 'propose').mockImplementation((_, completion) => {
+      queueMicrotask(() => completion.onWriteFailed('diskFull'));
+    });
+    expect(await importText({ run }, manyLines(3), '--dry-run')).toMatchObject({ code: 0, added: 3 });
+    expect(await importText({ run }, manyLines(3))).toMatchObject({ code: 1, stderr: expect.stringMatching(/disk/) });
   });
 
   it('stops at a quota, names it, and reports what it has written', async () => {
