@@ -1,4 +1,5 @@
 import { nodesText } from '../../base/format.ts';
+import { baseLevel } from '../../base/versions.ts';
 import type { NextLevel } from '../../replica/replica.ts';
 
 /** Describes an upgrade in progress, for `raftkv status` and the live view. */
@@ -24,10 +25,11 @@ export function describeUpgrade(nodes: readonly UpgradeReport[]): string {
     const { level: next, dueInMs, obstacle } = nextLevel;
     if (obstacle !== '') return `the cluster level stays at ${level}: ${obstacle}`;
     const minutes = Math.max(1, Math.ceil(dueInMs / MINUTE_MS));
-    return (
-      `the cluster level will be raised from ${level} to ${next} in ${minutes} min, or with \`raftkv upgrade finish\`; ` +
-      'until then, any node can be rolled back to the previous release'
-    );
+    const rollback =
+      (level ?? 0) < baseLevel()
+        ? 'an upgraded node that becomes leader raises it at once, which cannot be undone'
+        : 'until then, any node can be rolled back to the previous release';
+    return `the cluster level will be raised from ${level} to ${next} in ${minutes} min, or with \`raftkv upgrade finish\`; ${rollback}`;
   }
   const builds = new Map<string, number[]>();
   for (const { id, version, build = version } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);

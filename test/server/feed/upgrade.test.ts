@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { describeUpgrade } from '../../../src/server/feed/upgrade.ts';
 
-const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, version: '0.2.0', build, level: 4 }));
+const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, version: '0.2.0', build, level: 10 }));
 const finished = nodes('0.2.0 (b)', '0.2.0 (b)', '0.2.0 (b)');
 const withNext = (level: number, dueInMs: number, obstacle = '') =>
   finished.map((node) => ({ ...node, nextLevel: node.id === 2 ? { level, dueInMs, obstacle } : null }));
@@ -22,14 +22,19 @@ it('lists the nodes that run each build, including nodes that report only their 
 });
 
 it('reports how long rollback remains possible and how to finish the upgrade', () => {
-  expect(describeUpgrade(withNext(5, 40 * 60_000 - 1))).toBe(
-    'the cluster level will be raised from 4 to 5 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
+  expect(describeUpgrade(withNext(11, 40 * 60_000 - 1))).toBe(
+    'the cluster level will be raised from 10 to 11 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
   );
-  expect(describeUpgrade(withNext(5, 0))).toContain('in 1 min');
+  expect(describeUpgrade(withNext(11, 0))).toContain('in 1 min');
+});
+
+it('promises no rollback below the base level', () => {
+  const text = describeUpgrade(withNext(10, 60_000).map((node) => ({ ...node, level: 4 })));
+  expect(text).toMatch(/`raftkv upgrade finish`; an upgraded node that becomes leader .* cannot be undone$/);
 });
 
 it('names a node that blocks the upgrade', () => {
-  expect(describeUpgrade(withNext(4, 3_600_000, 'node 3 runs an older program'))).toBe(
-    'the cluster level stays at 4: node 3 runs an older program',
+  expect(describeUpgrade(withNext(10, 3_600_000, 'node 3 runs an older program'))).toBe(
+    'the cluster level stays at 10: node 3 runs an older program',
   );
 });
