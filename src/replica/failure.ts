@@ -15,4 +15,6 @@ export type Failure =
    */
   | 'outOfService'
   /** The write was rejected and has no effect, because no quorum of nodes has free disk space. */
-  | 'diskFull';
+  | 'diskFull'
+  /** The write was rejected and has no effect, because the leader keeps the cluster below the base level. */
+  | 'lowLevel';

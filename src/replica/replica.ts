@@ -20,7 +20,7 @@ import type { StoreView } from './store-view.ts';
 
 /**
  * Receives the outcome of each command proposed with it: exactly one call to `onWriteResult` or `onWriteFailed` per
- * command, in proposal order. Only the failures `diskFull` and `timeout` may arrive out of order.
+ * command, in proposal order. Only the failures `diskFull`, `lowLevel` and `timeout` may arrive out of order.
  */
 export interface WriteCompletion {
   /** Identifies the client. When a single client is writing, its batches are not delayed to wait for other clients. */

@@ -3,6 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { baseLevel } from '../../src/base/versions.ts';
 import { unpackFolder } from '../fixtures/packed.ts';
 import { builtRelease } from '../support/build-commit.ts';
+import { connectPatiently } from '../support/client-port.ts';
 import { type Cluster, type ClusterOptions, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
 import { ask } from '../support/http-client.ts';
 import { releaseOf } from '../support/releases.ts';
@@ -38,7 +39,7 @@ it('two of three nodes on old data serve transactions, request IDs and sessions 
   }
 });
 
-it('a node whose leader keeps an old level is not ready until the upgrade is finished', async () => {
+it('a node whose leader keeps an old level is not ready, and sends writers elsewhere, until the upgrade is finished', async () => {
   const released = join(await builtRelease('1.3.4'), 'bin/raftkv.js');
   const cluster = await startMajorityOnOldData({ program: (id) => (id === 3 ? undefined : released) });
   await cluster.start(3);
@@ -48,6 +49,12 @@ it('a node whose leader keeps an old level is not ready until the upgrade is fin
     return response.status === 200 || response.body.includes('upgrade') ? response : undefined;
   });
   expect(refusal).toMatchObject({ status: 503, body: expect.stringContaining('raftkv upgrade finish') });
+  expect(await converse(cluster.node(3).clientPort, 'delete k\r\n')).toBe('SERVER_ERROR node is out of service\r\n');
+  const client = connectPatiently({ nodes: [3, 1].map((id) => `127.0.0.1:${cluster.node(id).clientPort}`) });
+  onTestFinished(() => client.close());
+  await client.set('k', 'v');
+  const remedy = expect.stringContaining('raftkv upgrade finish');
+  await expect(client.set('k', 'v', { keepTtl: true })).rejects.toMatchObject({ code: 'NOT_DONE', remedy });
 
   await until('the finished upgrade', async () => (await cluster.command('upgrade', 'finish')).code === 0 || undefined);
   await cluster.serving(3);

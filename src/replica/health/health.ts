@@ -17,6 +17,7 @@ import type { InitialCluster, ReplicaContext } from '../context.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
 import type { ConnectedPeers } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
+import { isKeptAtLowLevel } from '../writes/low-level.ts';
 import { recoverySteps } from './recovery-steps.ts';
 
 const QUORUM_LOST_REMEDY = recoverySteps(['raftkv log verify DIRECTORY'])
@@ -86,15 +87,11 @@ export class HealthReporter extends Component {
     return (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference || this.#lowLevel;
   }
 
-  /**
-   * Describes a leader that stays below the base level, or is empty. A leader of this version appends the level entry
-   * before any proposal, so a node that has applied its own registration is not merely behind.
-   */
+  /** Describes a leader that stays below the base level, or is empty. */
   get #lowLevel(): string {
-    const { stateMachine, nodeId, incarnation } = this.context;
+    if (!isKeptAtLowLevel(this.context, this.core)) return '';
+    const { stateMachine, nodeId } = this.context;
     const { leader } = this.core;
-    if (stateMachine.level >= baseLevel() || leader === NO_NODE || leader === nodeId) return '';
-    if (stateMachine.session(nodeId)?.incarnation !== incarnation) return '';
     return (
       `node ${nodeId} cannot write below cluster level ${baseLevel()}, and its leader, node ${leader}, keeps the ` +
       `cluster at level ${stateMachine.level}; to raise the level, run: raftkv upgrade finish`

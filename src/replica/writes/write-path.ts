@@ -5,6 +5,7 @@ import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
+import { isKeptAtLowLevel } from './low-level.ts';
 import { LocalWriteBatch, SessionQueue } from './proposer.ts';
 
 /**
@@ -26,14 +27,18 @@ export class WritePath extends Component {
   /**
    * Writes rejected in this iteration. They are failed at its end, because `propose` must not call back synchronously.
    */
-  readonly #rejectedWrites: WriteCompletion[] = [];
+  readonly #rejectedWrites: [WriteCompletion, Failure][] = [];
   readonly #capacityCallbacks: (() => void)[] = [];
 
   /** Adds a command to the open batch, first starting a new batch if the open one is full. */
   propose(command: WriteCommand, completion: WriteCompletion): void {
     this.loop.scheduleIterationEnd();
     if (this.core.clusterFull) {
-      this.#rejectedWrites.push(completion);
+      this.#rejectedWrites.push([completion, 'diskFull']);
+      return;
+    }
+    if (isKeptAtLowLevel(this.context, this.core)) {
+      this.#rejectedWrites.push([completion, 'lowLevel']);
       return;
     }
     const isFull = this.#builder.length >= this.context.limits.batchBytesMax;
@@ -62,7 +67,7 @@ export class WritePath extends Component {
 
   #failRejected(): void {
     if (this.#rejectedWrites.length > 0)
-      for (const completion of this.#rejectedWrites.splice(0)) completion.onWriteFailed('diskFull');
+      for (const [completion, failure] of this.#rejectedWrites.splice(0)) completion.onWriteFailed(failure);
   }
 
   #closeBatch(nowMs: number): void {

@@ -350,8 +350,8 @@ function peerCounter(help: string, count: (peer: PeerStats) => number): MetricDe
   return { help, label: 'peer', read: ({ transport }) => transport?.peers.map((peer) => [peer.peer, count(peer)]) };
 }
 
-function countsByReason({ timeout, stopping, overtaken, outOfService, diskFull }: Record<Failure, number>) {
-  return Object.entries({ timeout, stopping, overtaken, out_of_service: outOfService, disk_full: diskFull });
+function countsByReason({ timeout, stopping, overtaken, outOfService, diskFull, lowLevel }: Record<Failure, number>) {
+  return Object.entries({ timeout, stopping, overtaken, out_of_service: outOfService + lowLevel, disk_full: diskFull });
 }
 
 /** Default `prom-client` gauges that are named like counters, which `promtool check metrics` rejects. */

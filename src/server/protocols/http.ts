@@ -50,6 +50,8 @@ const DISK_FULL = errorReply({
   reason: 'DISK_FULL',
 });
 
+const LOW_LEVEL = notDoneReply('the node cannot write until you run `raftkv upgrade finish`');
+
 const FAILURE_REPLIES: Protocol['failures'] = {
   reads: {
     timeout: notDoneReply('a majority of the nodes did not respond in time'),
@@ -57,6 +59,7 @@ const FAILURE_REPLIES: Protocol['failures'] = {
     overtaken: notDoneReply('the node was behind'),
     outOfService: notDoneReply('the node is out of service'),
     diskFull: DISK_FULL,
+    lowLevel: LOW_LEVEL,
   },
   writes: {
     timeout: outcomeUnknownReply('a majority of the nodes did not respond in time'),
@@ -64,6 +67,7 @@ const FAILURE_REPLIES: Protocol['failures'] = {
     overtaken: outcomeUnknownReply('the node was behind'),
     outOfService: outcomeUnknownReply('the node is out of service'),
     diskFull: DISK_FULL,
+    lowLevel: LOW_LEVEL,
   },
 };
 

@@ -46,6 +46,7 @@ const READ_FAILURES: FailureReplies = {
   // client libraries retry a read after this reply, but not after one that they do not know.
   overtaken: replies.WRITE_OVERTAKEN,
   diskFull: replies.WRITE_REFUSED_DISK_FULL,
+  lowLevel: replies.READ_OUT_OF_SERVICE,
 };
 
 const WRITE_FAILURES: FailureReplies = {
@@ -54,6 +55,8 @@ const WRITE_FAILURES: FailureReplies = {
   stopping: replies.WRITE_NODE_STOPPING,
   overtaken: replies.WRITE_OVERTAKEN,
   diskFull: replies.WRITE_REFUSED_DISK_FULL,
+  // After this line, client libraries know that nothing was changed, and try another node.
+  lowLevel: replies.READ_OUT_OF_SERVICE,
 };
 
 export const TEXT_FAILURES = { reads: READ_FAILURES, writes: WRITE_FAILURES };

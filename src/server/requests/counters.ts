@@ -6,7 +6,7 @@ import type { MetaFlags } from '../../requests/meta-flags.ts';
 import type { Slot } from './slots.ts';
 
 function zeroFailureCounts(): Record<Failure, number> {
-  return { timeout: 0, stopping: 0, overtaken: 0, outOfService: 0, diskFull: 0 };
+  return { timeout: 0, stopping: 0, overtaken: 0, outOfService: 0, diskFull: 0, lowLevel: 0 };
 }
 
 /**

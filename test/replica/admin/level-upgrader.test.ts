@@ -202,21 +202,28 @@ describe('the base level', () => {
     expect(cluster.replica(2).status().healthProblem).toBe('');
   });
 
-  it('holds back the writes of a node whose leader stays below it, and names the remedy', async () => {
+  it('holds back the writes of a node whose leader stays below it, then rejects them, and names the remedy', async () => {
     const cluster = await stoppedOnOldData();
     // The leader of an earlier release raises the level only after the delay, or on request.
     const timer = vi.spyOn(LevelUpgrader.prototype, 'onTimer').mockImplementation(() => {});
     onTestFinished(() => timer.mockRestore());
     for (const id of cluster.ids) await cluster.restart(id);
+    // A node that has just started may merely be behind.
+    for (const id of cluster.ids) cluster.set(id, `early${id}`, 'v');
     await cluster.run(3 * ELECTION_MS);
     const follower = cluster.leader() === 2 ? 3 : 2;
-    cluster.set(follower, 'k', 'v');
+    const late = cluster.set(follower, 'k', 'v');
     await cluster.run(ELECTION_MS / 2);
-    expect(cluster.value(follower, 'k')).toBeUndefined();
+    expect(late.outcomes).toEqual(['failed: lowLevel']);
+    expect(cluster.value(follower, `early${follower}`)).toBeUndefined();
     expect(cluster.replica(follower).status().healthProblem).toMatch(/at level 4; .* raftkv upgrade finish$/);
     const raised = cluster.replica(cluster.leader()).raiseLevel();
     await cluster.run(ELECTION_MS / 2);
     await raised;
+    expect(cluster.value(follower, `early${follower}`)).toBe('v');
+    expect(cluster.value(follower, 'k')).toBeUndefined();
+    cluster.set(follower, 'k', 'v');
+    await cluster.run(ELECTION_MS / 2);
     expect(cluster.value(follower, 'k')).toBe('v');
     expect(cluster.replica(follower).status().healthProblem).toBe('');
   });

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
+import { baseLevel } from '../../../src/base/versions.ts';
 import { createRegistrationBatch, readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import type { SessionProgress } from '../../../src/kv/sessions.ts';
@@ -44,7 +45,7 @@ beforeEach(() => {
     nodeId: SELF,
     clock,
     transport: { send: sendTo(send) },
-    stateMachine: { session: () => row },
+    stateMachine: { level: baseLevel(), session: () => row },
   });
   writes = new WritePath(context, loopOf(core));
   proposer = new Proposer(context, loopOf(core), writes.batches, { add: send });

@@ -9,5 +9,6 @@ it('says of each failed write whether it may have taken effect', () => {
     stopping: expect.stringMatching(/^SERVER_ERROR .*outcome unknown/),
     overtaken: expect.stringMatching(/^SERVER_ERROR .*outcome unknown/),
     diskFull: expect.stringMatching(/^SERVER_ERROR .*nothing was changed/),
+    lowLevel: 'SERVER_ERROR node is out of service',
   });
 });
