@@ -67,8 +67,7 @@ export function printTextReport(report: UndoReport): void {
     const title = heading(outcome, formatCountWithNoun(count, 'item'), outcomes === null);
     if (count > 0) lines.push(...formatList(title, examples.map(formatResult), count));
   }
-  if (plan.skipped.length > 0)
-    lines.push('To restore the keys of a transaction independently, add --split-transactions.');
+  lines.push(...adviceFor(plan));
   if (plan.locks > 0)
     lines.push(`Locks, which undo neither restores nor removes: ${formatCountWithNoun(plan.locks, 'item')}.`);
   if (plan.unchanged > 0) lines.push(`Already in the earlier state: ${formatCountWithNoun(plan.unchanged, 'item')}.`);
@@ -86,6 +85,22 @@ export function printTextReport(report: UndoReport): void {
   print(`${lines.join('\n')}\n`);
 }
 
+/** `--force` comes last, because it is the only remedy that loses data. */
+function adviceFor({ conflicts, skipped }: Plan): string[] {
+  const lines: string[] = [];
+  if (conflicts.some(({ key, cause }) => cause.key !== key)) {
+    lines.push(
+      'Some items conflict only through another key of their transaction. To restore them without that key, and keep ' +
+        'the later writes, select them with --prefix and add --split-transactions.',
+    );
+  } else if (skipped.length > 0) {
+    lines.push('To restore the keys of a transaction independently, add --split-transactions.');
+  }
+  if (conflicts.length > 0)
+    lines.push("To see an item's later writes, run `raftkv changes KEY --values`. Adding --force would erase them.");
+  return lines;
+}
+
 function heading(outcome: Outcome, items: string, isPreview: boolean): string {
   switch (outcome) {
     case 'restored':
@@ -93,7 +108,7 @@ function heading(outcome: Outcome, items: string, isPreview: boolean): string {
     case 'deleted':
       return `${isPreview ? 'Would delete' : 'Deleted'} ${items} that did not exist before, or would have expired`;
     case 'conflict':
-      return `${isPreview ? 'Would leave' : 'Left'} ${items} alone because of later writes (--force overrides this)`;
+      return `${isPreview ? 'Would leave' : 'Left'} ${items} alone because of later writes`;
     case 'changed':
       return `Left ${items} alone because of writes during the undo`;
     case 'skipped':

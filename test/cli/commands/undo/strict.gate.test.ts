@@ -149,3 +149,21 @@ describe('a conflict', () => {
     expect([code, stdout]).toEqual([1, expect.stringContaining('writes during the undo')]);
   });
 });
+
+it('advises --split-transactions before --force if the conflict is another key of the transaction', async () => {
+  const checkOut = async (client: MemcachedClient, order: string) => {
+    await client.request('begin\r\n');
+    client.send(`incr split-total 1\r\nset split:${order} 0 0 4\r\npaid\r\ncommit\r\n`);
+    for (let replies = 0; replies < 3; replies++) await client.reply();
+  };
+  await shop.set('split-total', '0');
+  await checkOut(deploy, 'bad');
+  await checkOut(shop, 'good');
+  const selection = ['--user', 'deploy', '--prefix', 'split:', '--since', '1h'];
+  const { stdout } = await cluster.command('undo', ...selection);
+  expect(stdout.match(/--split-transactions|--force/g)).toEqual(['--split-transactions', '--force']);
+
+  expect(await cluster.command('undo', ...selection, '--split-transactions', '--apply')).toMatchObject({ code: 0 });
+  const state = { bad: await shop.get('split:bad'), good: await shop.get('split:good') };
+  expect({ ...state, total: await shop.get('split-total') }).toEqual({ bad: null, good: 'paid', total: '2' });
+});
