@@ -169,6 +169,7 @@ export function unreachableSourceError(lines: readonly string[]): RaftkvError {
   return new RaftkvError(
     'PEER_UNREACHABLE',
     `no node can send its log:\n${lines.join('\n')}`,
-    'Run `raftkv status` to see which nodes are up. Reading the log requires full admin access.',
+    'Check that the nodes are running, and that cluster.json matches theirs. Reading the log requires full admin access. ' +
+      'Restart a running archiver after you change cluster.json, as when you enable TLS or passwords.',
   );
 }

@@ -325,3 +325,21 @@ describe('retention', () => {
     expect(isBaseDue({ bases: [baseOn(1)], logs: [log] }, retention, day * DAY_MS)).toBe(expected);
   });
 });
+
+it('advises a restart when no node responds, because `raftkv status` may pass with a newer cluster.json', async () => {
+  const stop = new AbortController();
+  const warn = vi.fn(() => stop.abort());
+  const archiver = new Archiver({
+    disk: new MemoryDisk(),
+    directory: '/archive',
+    clusterName: 'test',
+    retention: { keepDays: 1, bytesMax: 2 ** 30 },
+    source: { survey: async () => NO_SURVEY },
+    clock: createTime().clock,
+    logger: { ...silentLogger, warn },
+  });
+  await archiver.run(stop.signal);
+  const logged = JSON.stringify(warn.mock.calls);
+  expect(logged).toContain('Restart a running archiver');
+  expect(logged).not.toContain('raftkv status');
+});

@@ -8,7 +8,7 @@ import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { LAST_RELEASE } from '../support/releases.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 
-/** Follows docs/guides/security.md, "Enable authentication on a running cluster". */
+/** Follows docs/guides/security.md, "Enable TLS or passwords on a running cluster". */
 const LOGIN = { user: 'shop', password: 'never-in-the-log' };
 /** Shows that searching the data directories finds stored values. */
 const STORED_VALUE = 'this-is-in-the-log';
