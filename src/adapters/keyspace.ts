@@ -157,6 +157,11 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
 
 /** Converts between names and stored items, in the format described at the top of this file. */
 function createKeyCodec(client: Client, prefix: string, section: string) {
+  if (prefix === '') {
+    const remedy =
+      "Omit the option, or pass the prefix that the existing keys have, such as 'sess:' for sessions from connect-redis.";
+    throw new RaftkvError('REQUEST_INVALID', 'the prefix must not be empty', remedy);
+  }
   // The client prepends its own prefix, which counts toward the key length.
   const clientPrefix = clientPrefixOf(client);
   const reservedBytes = Buffer.byteLength(clientPrefix);

@@ -67,6 +67,10 @@ it('stores ordinary names unescaped, so other clients can read them', async () =
 it('rejects an empty, invalid or overlong prefix', async () => {
   const client = await newLibraryClient();
   const invalid = expect.objectContaining({ code: 'REQUEST_INVALID' });
+  expect(() => openKeyspace(client, '')).toThrow(/the prefix must not be empty/);
+  expect(() => openKeyspace(client, '')).toThrow(
+    expect.objectContaining({ remedy: expect.stringContaining("'sess:'") }),
+  );
   for (const prefix of ['', 'a b', 'x'.repeat(201)]) expect(() => openKeyspace(client, prefix)).toThrow(invalid);
 });
 
