@@ -16,6 +16,16 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead } from 'raftkv';
 
+/** @import { Fenced, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
+/** @typedef {Fenced<RaftkvClient>['transact']} Transact */
+/** @typedef {{ attempts: number, dueMs: number, json: string }} StoredJob */
+/** @typedef {{ id: string, attempt: number, signal: AbortSignal }} Attempt */
+/**
+ * @template Data
+ * @typedef {(transaction: Transaction, job: Attempt & { data: Data }) => unknown} Handler
+ */
+/** @typedef {typeof DEFAULTS & { store: RaftkvClient, queue: string, handler: Handler<any> }} Worker */
+
 /** Names the holder of a lock in `raftkv cli locks` and on the data page. */
 const LABEL = `${hostname()} pid ${process.pid}`;
 
@@ -38,31 +48,51 @@ const DEFAULTS = {
   timeoutMs: 60_000,
   /** How long a crashed or frozen worker keeps its partitions. */
   ttlSeconds: 10,
-  /** `job` is undefined for errors of the worker itself, which it also retries. */
+  /**
+   * `job` is undefined for errors of the worker itself, which it also retries.
+   * @type {(error: unknown, job?: Attempt) => void}
+   */
   onError: (error, job) => console.error(job ? `job ${job.id}, attempt ${job.attempt}:` : 'job worker:', error),
 };
 
+/** @param {string} queue */
 const todoPrefix = (queue) => `jobs:${keyPart(queue)}:todo:`;
+/** @param {string} queue */
 const deadPrefix = (queue) => `jobs:${keyPart(queue)}:dead:`;
+/** @param {string} key */
 const idOf = (key) => key.slice(key.lastIndexOf(':') + 1);
-/** Like `sleep`, but resolves when it is aborted. */
+/**
+ * Like `sleep`, but resolves when it is aborted.
+ * @param {number} ms
+ * @param {AbortSignal} signal
+ */
 const pause = (ms, signal) => sleep(ms, undefined, { signal }).catch(() => {});
 
 /**
  * The numbers have a fixed width, and `todo` is as long as `dead`. A job therefore never grows, and can be attempted,
  * retried and given up at a full quota.
+ * @param {StoredJob} job
  */
 function encode({ attempts, dueMs, json }) {
   return `${String(attempts).padStart(3, '0')} ${String(Math.ceil(dueMs)).padStart(15, '0')} ${json}`;
 }
 
-/** An item that someone has edited into something else counts as due, fails, and ends up as a dead job. */
+/**
+ * An item that someone has edited into something else counts as due, fails, and ends up as a dead job.
+ * @param {string | Buffer} value
+ */
 function decode(value) {
   const text = value.toString();
   return { attempts: Number(text.slice(0, 3)) || 0, dueMs: Number(text.slice(4, 19)) || 0, json: text.slice(20) };
 }
 
-/** Adds a job if the transaction commits, and returns its id. Jobs start roughly in the order of their creation. */
+/**
+ * Adds a job if the transaction commits, and returns its id. Jobs start roughly in the order of their creation.
+ * @param {Transaction} transaction
+ * @param {string} queue
+ * @param {unknown} [data]
+ * @param {{ delayMs?: number }} [options]
+ */
 export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
   if (!Number.isFinite(delayMs)) throw new RangeError(`delayMs must be a finite number, not ${delayMs}`);
   const id = `${Date.now()}-${randomUUID()}`;
@@ -73,13 +103,22 @@ export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
   return id;
 }
 
-/** Yields the jobs that have used up their attempts. They count toward the quota until you revive or delete them. */
+/**
+ * Yields the jobs that have used up their attempts. They count toward the quota until you revive or delete them.
+ * @param {RaftkvClient} store
+ * @param {string} queue
+ */
 export async function* deadJobs(store, queue) {
   for await (const [key, { value }] of store.entries(deadPrefix(queue)))
     yield { key, id: idOf(key), json: decode(value).json };
 }
 
-/** Gives a job from `deadJobs` a new set of attempts. */
+/**
+ * Gives a job from `deadJobs` a new set of attempts.
+ * @param {RaftkvClient} store
+ * @param {string} queue
+ * @param {{ key: string }} job
+ */
 export async function revive(store, queue, { key }) {
   await store.transact(async (transaction) => {
     const value = await transaction.get(key);
@@ -96,6 +135,11 @@ export async function revive(store, queue, { key }) {
  * Runs a share of the queue's jobs with `handler(transaction, { id, data, attempt, signal })`. The job's `signal`
  * aborts at its timeout. After `options.signal` aborts, resolves once the running jobs have finished and the partitions
  * are released.
+ * @template [Data=any]
+ * @param {RaftkvClient} store
+ * @param {string} queue
+ * @param {Partial<typeof DEFAULTS> & { signal?: AbortSignal }} options
+ * @param {Handler<Data>} handler
  */
 export async function work(store, queue, options, handler) {
   const worker = { ...DEFAULTS, ...options, store, queue, handler };
@@ -108,6 +152,7 @@ export async function work(store, queue, options, handler) {
   const assigned = new Map();
   const running = new Set();
 
+  /** @param {number} partition */
   function start(partition) {
     const controller = new AbortController();
     assigned.set(partition, controller);
@@ -117,6 +162,7 @@ export async function work(store, queue, options, handler) {
     running.add(run);
   }
 
+  /** @param {number} partition */
   function stop(partition) {
     assigned.get(partition)?.abort();
     assigned.delete(partition);
@@ -143,7 +189,12 @@ export async function work(store, queue, options, handler) {
   failed.signal.throwIfAborted();
 }
 
-/** Runs the partition's jobs one at a time, whenever this worker holds its lock. */
+/**
+ * Runs the partition's jobs one at a time, whenever this worker holds its lock.
+ * @param {Worker} worker
+ * @param {number} partition
+ * @param {AbortSignal} unassigned
+ */
 async function runPartition(worker, partition, unassigned) {
   const { store, queue, ttlSeconds, onError } = worker;
   const lockKey = `job-locks:${keyPart(queue)}:${partition}`;
@@ -160,7 +211,11 @@ async function runPartition(worker, partition, unassigned) {
   });
 }
 
-/** Returns 0 or less if the job is to be run or given up now. */
+/**
+ * Returns 0 or less if the job is to be run or given up now.
+ * @param {Worker} worker
+ * @param {StoredJob} job
+ */
 function waitMsOf(worker, job) {
   return job.attempts < worker.attemptsMax ? job.dueMs - Date.now() : 0;
 }
@@ -168,12 +223,16 @@ function waitMsOf(worker, job) {
 /**
  * Yields the keys of due jobs, oldest first, until `signal` aborts. It reads a mirror, and so never polls. Each pass
  * starts from the beginning: a cursor would skip a job that commits after one with a later id.
+ * @param {Worker} worker
+ * @param {string} prefix
+ * @param {AbortSignal} signal
  */
 async function* dueKeys(worker, prefix, signal) {
   const ended = new AbortController();
   try {
     const mirror = await worker.store.follow(prefix, { signal: AbortSignal.any([signal, ended.signal]) });
     const changes = mirror[Symbol.asyncIterator]();
+    /** @type {Promise<void> | null} */
     let changed = null;
     while (!signal.aborted) {
       // Without this, a mirror that lags would offer finished jobs again and again.
@@ -198,6 +257,9 @@ async function* dueKeys(worker, prefix, signal) {
 /**
  * Counts an attempt and schedules the next one before the job runs. A job that crashes its worker would otherwise
  * repeat forever. Returns null if the job must not run.
+ * @param {Worker} worker
+ * @param {Transact} transact
+ * @param {string} key
  */
 function recordAttempt(worker, transact, key) {
   return transact(async (transaction) => {
@@ -220,11 +282,15 @@ function recordAttempt(worker, transact, key) {
 /**
  * `transact` is the leadership's, which commits only while the partition's lock is held. A worker that was frozen in the
  * middle of a job therefore cannot complete it.
+ * @param {Worker} worker
+ * @param {Transact} transact
+ * @param {string} key
  */
 async function runJob(worker, transact, key) {
   const recorded = await recordAttempt(worker, transact, key);
   if (recorded === null) return;
   const job = { id: idOf(key), attempt: recorded.attempts, signal: AbortSignal.timeout(worker.timeoutMs) };
+  /** @param {Transaction} transaction */
   const complete = async (transaction) => {
     if ((await transaction.get(key)) === null) return;
     transaction.delete(key);

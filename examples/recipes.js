@@ -4,19 +4,26 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead, lock } from 'raftkv';
 
+/** @import { Fenced, Lock, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
+/** @typedef {Lock & Fenced<RaftkvClient>} HeldLock */
+/** @typedef {import('raftkv').Leadership & Fenced<RaftkvClient>} Leadership */
+
 const SESSION_SECONDS = 30 * 60;
 
+/** @param {unknown} id */
 export function sessionKey(id) {
   const [user, ...token] = String(id).split(':');
   return `session:${keyPart(user)}:${keyPart(token.join(':'))}`;
 }
 
+/** @param {RaftkvClient} store @param {string} user */
 export async function createSession(store, user) {
   const id = `${encodeURIComponent(user)}:${randomUUID()}`;
   await store.setJson(sessionKey(id), { user }, { ttlSeconds: SESSION_SECONDS });
   return id;
 }
 
+/** @param {RaftkvClient} store @param {unknown} id */
 export async function readSession(store, id) {
   const session = await store.getJson(sessionKey(id));
   // The session is valid even if it cannot be extended.
@@ -24,10 +31,16 @@ export async function readSession(store, id) {
   return session;
 }
 
+/** @param {RaftkvClient} store @param {string} user */
 export async function logOutEverywhere(store, user) {
   return store.deleteAll(`session:${keyPart(encodeURIComponent(user))}:`);
 }
 
+/**
+ * @param {RaftkvClient} store
+ * @param {string} user
+ * @param {{ requests: number, seconds: number, name?: string }} limit
+ */
 export async function isAllowed(store, user, { requests, seconds, name = `${requests}` }) {
   const period = Math.floor(Date.now() / 1000 / seconds);
   const key = `requests:${keyPart(name)}:${seconds}:${keyPart(user)}:${period}`;
@@ -35,20 +48,40 @@ export async function isAllowed(store, user, { requests, seconds, name = `${requ
   return count <= requests;
 }
 
+/**
+ * @template Result
+ * @param {RaftkvClient} store
+ * @param {string} key
+ * @param {(held: HeldLock) => Result | Promise<Result>} work
+ */
 export async function withLock(store, key, work) {
   return lock(store, key, { ttlSeconds: 10, value: `${hostname()} pid ${process.pid}` }, work);
 }
 
+/**
+ * @param {RaftkvClient} store
+ * @param {(leadership: Leadership) => Promise<unknown>} runNextJob
+ * @param {AbortSignal} [signal]
+ */
 export async function runScheduler(store, runNextJob, signal) {
   await lead(store, 'scheduler', { ttlSeconds: 10, signal }, async (leadership) => {
     while (!leadership.signal.aborted) await runNextJob(leadership);
   });
 }
 
+/**
+ * @param {RaftkvClient} store
+ * @param {string} name
+ * @param {{ periodMs: number, ttlSeconds?: number, signal?: AbortSignal }} options
+ * @param {(transaction: Transaction, date: Date) => unknown} job
+ */
 export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, signal }, job) {
   if (!Number.isInteger(periodMs) || periodMs < 1) throw new RangeError('periodMs must be a positive integer');
   const key = `cron:${keyPart(name)}`;
-  // The key holds the time up to which all runs are complete. Returns how long to wait.
+  /**
+   * The key holds the time up to which all runs are complete. Returns how long to wait.
+   * @param {Transaction} transaction
+   */
   const runIfDue = async (transaction) => {
     await transaction.add(key, `${Date.now()}`);
     const dueMs = (Math.floor(Number(await transaction.get(key)) / periodMs) + 1) * periodMs;
@@ -68,6 +101,7 @@ export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, s
   });
 }
 
+/** @param {RaftkvClient} store @param {string} from @param {string} to @param {number} amount */
 export async function transfer(store, from, to, amount) {
   return store.transact(async (transaction) => {
     const balance = Number(await transaction.get(from));
@@ -78,10 +112,12 @@ export async function transfer(store, from, to, amount) {
   });
 }
 
+/** @param {RaftkvClient} store @param {{ id: string, email: string }} user */
 export async function saveUser(store, user) {
   await store.transact(async (transaction) => {
     const owner = await transaction.get(`email:${keyPart(user.email)}`);
     if (owner !== null && owner !== user.id) throw new Error(`${user.email} belongs to another user`);
+    /** @type {{ email: string } | null} */
     const old = await transaction.getJson(`user:${keyPart(user.id)}`);
     if (old !== null) transaction.delete(`email:${keyPart(old.email)}`);
     transaction.set(`email:${keyPart(user.email)}`, user.id);
@@ -89,6 +125,7 @@ export async function saveUser(store, user) {
   });
 }
 
+/** @param {RaftkvClient} store @param {{ id: string, lines: { product: string, count: number }[] }} order */
 export async function placeOrder(store, order) {
   await store.transact(async (transaction) => {
     for (const { product, count } of order.lines) {
@@ -100,20 +137,38 @@ export async function placeOrder(store, order) {
   });
 }
 
+/** @param {RaftkvClient} store @param {string} name @param {string} address */
 export async function registerService(store, name, address) {
   return hold(store, `service:${keyPart(name)}:${address}`, address, { ttlSeconds: 10 });
 }
 
+/** @param {RaftkvClient} store @param {string} name @param {AbortSignal} [signal] */
 export async function findServices(store, name, signal) {
-  const { items } = await store.follow(`service:${keyPart(name)}:`, { signal });
-  return () => [...items.values()].map(({ value }) => value.toString());
+  const mirror = await store.follow(`service:${keyPart(name)}:`, { signal });
+  return () => {
+    if (mirror.status === 'denied') throw mirror.lastError;
+    return [...mirror.items.values()].map(({ value }) => value.toString());
+  };
 }
 
+/**
+ * @param {RaftkvClient} store
+ * @param {string} key
+ * @param {(value: unknown) => void} onChange
+ * @param {AbortSignal} [signal]
+ */
 export async function followConfig(store, key, onChange, signal) {
   const mirror = await store.followJson(key, { exact: true, signal });
   for await (const changes of mirror) onChange(changes.get(key) ?? null);
+  if (mirror.status === 'denied') throw mirror.lastError;
 }
 
+/**
+ * @template Value
+ * @param {ReadonlyMap<string, Value>} items
+ * @param {(key: string, error: unknown) => void} onInvalid
+ * @returns {Generator<[string, Value | undefined]>}
+ */
 export function* validEntries(items, onInvalid) {
   for (const key of items.keys()) {
     try {
@@ -124,12 +179,26 @@ export function* validEntries(items, onInvalid) {
   }
 }
 
+/** @param {RaftkvClient} store @param {string} prefix */
 export async function openNearCache(store, prefix) {
   const mirror = await store.follow(prefix);
-  const get = (key) => mirror.items.get(key)?.value.toString() ?? null;
-  return { get, getNewest: async (key) => mirror.current().then(() => get(key)) };
+  /** @param {string} key */
+  const get = (key) => {
+    if (mirror.status === 'denied') throw mirror.lastError;
+    return mirror.items.get(key)?.value.toString() ?? null;
+  };
+  /** @param {string} key */
+  const getNewest = (key) => mirror.current().then(() => get(key));
+  return { get, getNewest };
 }
 
+/**
+ * @template Value
+ * @param {RaftkvClient} store
+ * @param {string} key
+ * @param {() => Value | Promise<Value>} load
+ * @returns {Promise<Value>}
+ */
 export async function readCached(store, key, load) {
   const item = await store.getItem(key).catch(console.error);
   if (item === undefined) return load();
@@ -144,6 +213,13 @@ export async function readCached(store, key, load) {
   return value;
 }
 
+/**
+ * @template Result
+ * @param {RaftkvClient} store
+ * @param {string} key
+ * @param {() => Result | Promise<Result>} write
+ * @param {(error: unknown) => void} [onStale]
+ */
 export async function changeCached(store, key, write, onStale = console.error) {
   try {
     return await write();

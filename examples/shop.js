@@ -11,6 +11,8 @@ import { rateLimitStore } from 'raftkv/rate-limit';
 import { sessionStore } from 'raftkv/session';
 import { enqueue, work } from './jobs.js';
 
+/** @typedef {{ id: string, articles: string[] }} Cart */
+
 // To use other nodes than those of `raftkv spawn`: node examples/shop.js 8080 10.0.0.1:11211 10.0.0.2:11211
 const [, , port = '8080', ...addresses] = process.argv;
 const nodes = addresses.length > 0 ? addresses : ['127.0.0.1:11211', '127.0.0.1:11212', '127.0.0.1:11213'];
@@ -40,6 +42,9 @@ app.use(
   }),
 );
 
+/** @param {express.Request} request @returns {session.Session & { cart?: Cart }} */
+const sessionOf = (request) => request.session;
+
 app.post('/cart/:article', (request, response) => {
   const { article } = request.params;
   if (!stock.items.has(`stock:${article}`)) {
@@ -47,9 +52,10 @@ app.post('/cart/:article', (request, response) => {
     return;
   }
   // An order has the id of its cart, so that a second click on "buy" does not create a second order.
-  request.session.cart ??= { id: randomUUID(), articles: [] };
-  request.session.cart.articles.push(article);
-  response.json(request.session.cart.articles);
+  const visit = sessionOf(request);
+  visit.cart ??= { id: randomUUID(), articles: [] };
+  visit.cart.articles.push(article);
+  response.json(visit.cart.articles);
 });
 
 // Behind a proxy, tell Express so, or all visitors share one limit: https://expressjs.com/en/guide/behind-proxies.html
@@ -60,19 +66,22 @@ const tenOrdersAnHour = rateLimit({
 });
 
 app.post('/orders', tenOrdersAnHour, async (request, response) => {
-  const { cart } = request.session;
+  const { cart } = sessionOf(request);
   if (cart === undefined) {
     response.status(400).json({ error: 'the cart is empty' });
     return;
   }
   await placeOrder(cart);
-  delete request.session.cart;
+  delete sessionOf(request).cart;
   response.status(201).json({ order: cart.id });
 });
 
 class SoldOut extends Error {}
 
-/** Removes all articles from the stock atomically, or none of them. */
+/**
+ * Removes all articles from the stock atomically, or none of them.
+ * @param {Cart} cart
+ */
 async function placeOrder({ id, articles }) {
   await store.transact(async (transaction) => {
     if ((await transaction.get(`order:${id}`)) !== null) return;
@@ -94,15 +103,19 @@ const working = work(store, 'confirmations', { signal: stopping.signal }, async 
   transaction.set(`confirmed:${data.order}`, new Date().toISOString());
 });
 
-app.use((error, _request, response, next) => {
+/** @type {express.ErrorRequestHandler} */
+const reportError = (error, _request, response, next) => {
   if (error instanceof SoldOut) response.status(409).json({ error: error.message });
   // No majority of the nodes is reachable. Retrying with the same cart is safe.
   else if (error instanceof RaftkvError) response.status(503).json({ error: error.code });
   else next(error);
-});
+};
+app.use(reportError);
 
-const server = app.listen(Number(port), '127.0.0.1', () => {
-  console.log(`the shop is open at http://127.0.0.1:${server.address().port}/`);
+const server = app.listen(Number(port), '127.0.0.1', (error) => {
+  if (error) throw error;
+  const address = /** @type {import('node:net').AddressInfo} */ (server.address());
+  console.log(`the shop is open at http://127.0.0.1:${address.port}/`);
 });
 
 /** Raise this if your requests or jobs take longer. Closing the client takes up to another second. */

@@ -23,6 +23,7 @@ import {
   startNitro,
   TOO_LARGE,
 } from './recipe-project.ts';
+import { compileStrictly, writeBlock } from './strict-types.ts';
 
 const SESSIONS_GUIDE = readGuide('sessions');
 const OUTAGE_CODES = /NOT_DONE|OUTCOME_UNKNOWN/;
@@ -319,3 +320,13 @@ it('the recipes without a framework report an outage or fall back, and exit', as
   });
   await impatient.expectExitAfterSigterm();
 });
+
+it.for(['cache-manager', 'NestJS', 'cacheable', 'got'])(
+  'the recipe for %s compiles under strict TypeScript',
+  async (heading, { skip }) => {
+    const { packages, code } = readRecipe(heading);
+    const folder = await createProject(packages, skip);
+    writeBlock(folder, 'recipe', code);
+    expect(compileStrictly(folder)).toBe('');
+  },
+);

@@ -45,11 +45,27 @@ describe('the guides', () => {
     const document = readdirSync(guides)
       .map((name) => readFileSync(join(guides, name), 'utf8'))
       .join('\n');
-    const shown = [...document.matchAll(/```js\n(export [\s\S]*?)```/g)].flatMap(([, code = '']) => code.split('\n\n'));
+    const shown = [...document.matchAll(/```js\n((?:\/\*\*[^`]*?\*\/\n)?export [\s\S]*?)```/g)].flatMap(
+      ([, code = '']) => code.split('\n\n'),
+    );
     const functions = [...example.matchAll(/^export async function (\w+)/gm)].map(([, name]) => name);
     expect(shown.filter((code) => !example.includes(code.trim()))).toEqual([]);
     const isShown = (name?: string) => shown.some((code) => code.includes(`function ${name}(`));
     expect(functions.filter((name) => !isShown(name) && !document.includes(`await ${name}(store, `))).toEqual([]);
+  });
+});
+
+describe('after its subscription was denied', () => {
+  const lastError = new Error('no read permission');
+  const mirror = { status: 'denied', lastError, items: new Map(), async *[Symbol.asyncIterator]() {} };
+  const denied = { follow: async () => mirror, followJson: async () => mirror };
+
+  it('followConfig rejects', () => expect(recipes.followConfig(denied, 'config', () => {})).rejects.toBe(lastError));
+
+  it('the service list and the near cache throw instead of returning old values', async () => {
+    expect(await recipes.findServices(denied, 'api')).toThrow(lastError);
+    const cache = await recipes.openNearCache(denied, 'price:');
+    expect(() => cache.get('price:tea')).toThrow(lastError);
   });
 });
 

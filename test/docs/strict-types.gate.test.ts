@@ -1,0 +1,62 @@
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { writeFile } from './framework-project.ts';
+import { compileStrictly, writeBlock } from './strict-types.ts';
+
+const ROOT = resolve(import.meta.dirname, '../..');
+const EXAMPLES = readdirSync(join(ROOT, 'examples')).filter((name) => name.endsWith('.js'));
+const PAGES = ['tutorial.md', ...readdirSync(join(ROOT, 'docs/guides')).map((name) => `guides/${name}`)];
+const INSTALLED = [
+  '@types',
+  'express',
+  'express-rate-limit',
+  'express-session',
+  'keyv',
+  'memcache-client',
+  'unstorage',
+];
+
+/** recipe-failures.long.test.ts installs these, and compiles their recipes with their real types. */
+const NOT_INSTALLED = ['@nestjs/cache-manager', 'cache-manager', 'cacheable', 'got'];
+
+const DECLARATIONS = `
+  ${NOT_INSTALLED.map((name) => `declare module '${name}';`).join('\n')}
+  ${['changeCached', 'openNearCache', 'readCached', 'runEveryPeriod']
+    .map((name) => `declare const ${name}: typeof import('./recipes.js').${name};`)
+    .join('\n')}
+  declare const hostname: typeof import('node:os').hostname;
+  declare const randomUUID: typeof import('node:crypto').randomUUID;
+  declare const readFileSync: typeof import('node:fs').readFileSync;
+  declare const sleep: typeof import('node:timers/promises').setTimeout;
+  declare const SESSION_SECONDS: number, sessions: object, fastifyCookie: object, fastifySession: object;
+  declare const app: { register(plugin: object, options?: object): Promise<void> };
+  declare function afterAll(hook: () => unknown): void;
+  declare function beforeAll(hook: () => unknown, timeoutMs: number): void;
+  declare function buildReport(date: Date): Promise<string>;
+  declare function onStale(error: unknown): void;
+  declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
+
+function createProject(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  writeFile(folder, 'package.json', '{ "type": "module" }');
+  mkdirSync(join(folder, 'node_modules'));
+  symlinkSync(ROOT, join(folder, 'node_modules/raftkv'));
+  for (const name of INSTALLED) symlinkSync(join(ROOT, 'node_modules', name), join(folder, 'node_modules', name));
+  return folder;
+}
+
+it('the examples, and the JavaScript of the guides and the tutorial, compile under strict TypeScript', () => {
+  const folder = createProject();
+  for (const name of EXAMPLES) cpSync(join(ROOT, 'examples', name), join(folder, 'checked', name));
+  writeFile(folder, 'checked/credentials/options.mjs', "export default { nodes: ['db-1'] };");
+  for (const page of PAGES) {
+    const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
+    for (const { 1: code = '', index } of text.matchAll(/^```js\b.*\n([\s\S]*?)^```$/gm))
+      writeBlock(folder, `${basename(page, '.md')}-line-${text.slice(0, index).split('\n').length}`, code);
+  }
+  expect(readdirSync(join(folder, 'checked')).length).toBeGreaterThan(50);
+  expect(compileStrictly(folder, DECLARATIONS)).toBe('');
+});
