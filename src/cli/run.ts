@@ -87,8 +87,12 @@ export function runAsProcess(program: Command, args: readonly string[]): Promise
  * garbage (nodejs/node#54918). Versions before 24 do not use that thread, and later ones might not know the flag.
  */
 function avoidDeadlockAtExit(): void {
-  if (/^2[456]\./.test(process.versions.node))
+  if (!/^2[456]\./.test(process.versions.node)) return;
+  try {
     process.getBuiltinModule('node:v8').setFlagsFromString('--no-concurrent-sparkplug');
+  } catch {
+    // Bun reports a version of Node.js, but has neither V8 nor its deadlock.
+  }
 }
 
 /** Commander would take a value such as `-Vq3x` for a group of options, print the version, and exit with 0. */
