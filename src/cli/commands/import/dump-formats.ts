@@ -34,14 +34,17 @@ interface Dump {
 
 /** A dump is a single JSON document, which is parsed in memory. This is half of the longest string that V8 allows. */
 const DUMP_BYTES_MAX = 256 * 1024 * 1024;
-const UNCHANGED_REMEDY = 'Check that the command that wrote the dump succeeded, and import its output unchanged.';
 
 /** @throws RaftkvError IMPORT_INVALID */
 export async function readDump(input: AsyncIterable<string>, format: DumpFormat): Promise<Dump> {
   const convert = { consul: convertConsul, etcd: convertEtcd }[format];
-  const dump = convert(await readDocument(input));
+  const dump = convert(await readDocument(input, format));
   if (dump !== null) return dump;
-  throw dumpError(`is not the output of \`${DUMP_COMMANDS[format]}\``, UNCHANGED_REMEDY);
+  throw dumpError(`is not the output of \`${DUMP_COMMANDS[format]}\``, dumpRemedy(format));
+}
+
+function dumpRemedy(format: DumpFormat): string {
+  return `Run \`${DUMP_COMMANDS[format]}\`, check that it succeeds, and import its output unchanged.`;
 }
 
 /** Says how to continue without the items that have these numbers. */
@@ -50,7 +53,7 @@ export function skipItemsRemedy(format: DumpFormat, numbers: readonly number[]):
   return `Correct these items, or skip them by piping the dump through \`jq 'del(${path})'\`.`;
 }
 
-async function readDocument(input: AsyncIterable<string>): Promise<unknown> {
+async function readDocument(input: AsyncIterable<string>, format: DumpFormat): Promise<unknown> {
   let text = '';
   let bytes = 0;
   for await (const chunk of input) {
@@ -62,7 +65,7 @@ async function readDocument(input: AsyncIterable<string>): Promise<unknown> {
   try {
     return JSON.parse(text.trim());
   } catch (error) {
-    throw dumpError(`is not one complete JSON document (${String(error).replace(/\s+/g, ' ')})`, UNCHANGED_REMEDY);
+    throw dumpError(`is not one complete JSON document (${String(error).replace(/\s+/g, ' ')})`, dumpRemedy(format));
   }
 }
 

@@ -47,6 +47,10 @@ describe.each(['consul', 'etcd'])('a dump of %s', (format) => {
   });
 });
 
+it('names the right command for the output of etcdctl without -w json', async () => {
+  await expectRejection('etcd', '/app/color\nblue\n', "Run `etcdctl get '' --prefix -w json`");
+});
+
 const CONSUL_LOCK = '{"key":"a/.lock","flags":3304740253564472344,"value":""}';
 const CONSUL_HELD_KEY = '{"Key":"leader","Flags":0,"Value":null,"Session":"adf4"}';
 const CONSUL_LINES = '{"key":"folder/","flags":0,"value":""}\n{"key":"port","flags":0,"value":"ODA4MA=="}\n';
