@@ -32,7 +32,7 @@ const CA_NAME_BYTES = 4;
 const KEY_MODE = 0o600;
 export const CERT_MODE = 0o644;
 /** Added to every node certificate, so that clients on the node's own machine can connect. */
-const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
+export const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 /** Writes a new CA and all certificates, and returns their base file names. @throws RaftkvError CERTIFICATES_EXIST */
 export async function createCertificates(

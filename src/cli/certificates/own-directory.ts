@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
@@ -7,6 +7,8 @@ import { isOperatorCertificate } from '../../base/node-names.ts';
 import { shellQuote } from '../../base/shell.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
+import { readTextFile } from '../../config/text-files.ts';
+import { LOCAL_HOSTS } from './certificate-files.ts';
 
 /**
  * Refuses a default output directory that has another cluster's certificates. It is relative to the working directory,
@@ -25,7 +27,10 @@ export function requireOwnDirectory(config: Config, configFile: string, director
     .filter((file) => !hasSameCa(file))
     .map(dirname)
     .find((each) => existsSync(join(each, 'ca.key')));
-  const hasOwnHosts = hasSameCa(besideConfig) || hasHostOf(config, directory);
+  // All nodes may have moved, so the certificates beside a configuration are its own unless another one fits them.
+  const hasOwnHosts =
+    (hasHostOf(config.nodes, directory) ?? true) ||
+    (hasSameCa(besideConfig) && !fitsAnyConfigIn(dirname(configFile), directory));
   if (meant === undefined && hasOwnHosts && hasNameOf(config, directory)) return;
   throw new RaftkvError(
     'CERTIFICATES_EXIST',
@@ -45,12 +50,34 @@ function hasNameOf({ cluster }: Config, directory: string): boolean {
   return operator === undefined || isOperatorCertificate(operator.subjectAltName, cluster);
 }
 
-/** Clusters often share the default name. One matching node is enough, because others may have been added or moved. */
-function hasHostOf({ nodes }: Config, directory: string): boolean {
+/**
+ * Clusters often share the default name. One matching node is enough, because others may have been added or moved.
+ * Null if none of the nodes has a certificate.
+ */
+function hasHostOf(nodes: Config['nodes'], directory: string): boolean | null {
   const matches = nodes.flatMap(({ id, host }) =>
-    certificatesIn(join(directory, `node-${id}.crt`)).map((each) => isValidForHost(each, host)),
+    certificatesIn(join(directory, `node-${id}.crt`)).map((each) => isIssuedFor(each, host)),
   );
-  return matches.length === 0 || matches.includes(true);
+  return matches.length === 0 ? null : matches.includes(true);
+}
+
+/** Every certificate lists the local hosts, so they identify a node only if its own host, which comes first, is one. */
+function isIssuedFor(certificate: X509Certificate, host: string): boolean {
+  if (!LOCAL_HOSTS.includes(host)) return isValidForHost(certificate, host);
+  const [, first = ''] = /(?:DNS|IP Address):([^,]+)/.exec(certificate.subjectAltName ?? '') ?? [];
+  return LOCAL_HOSTS.includes(first.replace(/^(0:){7}/, '::'));
+}
+
+function fitsAnyConfigIn(configDirectory: string, directory: string): boolean {
+  const names = readdirSync(configDirectory).filter((name) => name.endsWith('.json'));
+  return names.some((name) => {
+    try {
+      return hasHostOf(JSON.parse(readTextFile(join(configDirectory, name))).nodes, directory);
+    } catch {
+      // The file is not a cluster's configuration.
+      return false;
+    }
+  });
 }
 
 /** Empty if the file is missing or unusable, which the command reports where it matters. */

@@ -1,7 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
-import type { Command } from 'commander';
 import { RaftkvError } from '../../base/errors.ts';
 import { formatCountWithNoun } from '../../base/format.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
@@ -35,7 +34,8 @@ import { print } from '../terminal/output.ts';
 
 export interface CertsOptions {
   readonly config: string;
-  readonly out: string;
+  /** A directory that the user names is not checked for another cluster's certificates. */
+  readonly out?: string;
   readonly days: number;
   /** More names for the nodes' certificates, in which `{id}` stands for the node's id. */
   readonly extraHosts?: readonly string[];
@@ -50,11 +50,10 @@ export interface CertsOptions {
 }
 
 /** @throws RaftkvError CERTIFICATES_EXIST, TLS_INVALID, or any error of `loadConfig` */
-export async function certsCommand(options: CertsOptions, command?: Command): Promise<void> {
+export async function certsCommand(options: CertsOptions): Promise<void> {
   const config = loadClientConfig(options.config);
-  const directory = resolve(options.out);
-  if (command?.getOptionValueSource('out') === 'default')
-    requireOwnDirectory(config, resolve(options.config), directory);
+  const directory = resolve(options.out ?? 'certs');
+  if (options.out === undefined) requireOwnDirectory(config, resolve(options.config), directory);
   if (options.missing) return issueMissing(config, directory, options);
   if (options.renew) return renew(config, directory, options);
   if (options.newAuthority) return addNewCa(config, directory, options);

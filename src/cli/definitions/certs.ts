@@ -14,7 +14,7 @@ export function addCertsCommand(program: Command): void {
     .description(
       'Creates a certificate authority (CA) and certificates for each configured node, for operators and for clients.',
     )
-    .option('-o, --out <directory>', 'output directory; existing files are not overwritten', 'certs')
+    .option('-o, --out <directory>', 'output directory; existing files are not overwritten (default: "certs")')
     .option('--missing', 'issue only missing certificates, signed by the existing CA, for added nodes', false)
     .addOption(new Option('--renew', 'replace all certificates, signed by the existing CA').conflicts('missing'))
     .addOption(

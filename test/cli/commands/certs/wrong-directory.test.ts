@@ -78,6 +78,18 @@ describe("with another cluster's configuration", () => {
     expect(stagingFiles()).toEqual(before);
   });
 
+  it.each([
+    { case: 'the other cluster is on this machine', file: 'prod/cluster.json', host: '127.0.0.1' },
+    { case: 'both configurations are in one directory', file: 'staging/prod.json', host: 'prod-1' },
+  ])('goes by the hosts if $case', async ({ file, host }) => {
+    configure('staging/cluster.json', 'staging', 'certs', [1], 'staging-1');
+    await certs('--renew');
+    const before = stagingFiles();
+    const config = configure(file, 'staging', ON_THE_NODES, [1], host);
+    expect(await certs('--renew', '--config', config)).toMatchObject({ code: 1 });
+    expect(stagingFiles()).toEqual(before);
+  });
+
   it('obeys an explicit --out', async () => {
     const config = configure('prod/cluster.json', 'prod', 'certs');
     expect(await certs('--renew', '--config', config, '--out', 'certs')).toMatchObject({ code: 0 });
@@ -96,6 +108,19 @@ describe("with the cluster's own configuration", () => {
   it('renews after the cluster has been renamed and moved', async () => {
     configure('staging/cluster.json', 'shop', 'certs', [1], 'db-1');
     expect(await certs('--renew')).toMatchObject({ code: 0 });
+  });
+
+  it('renews after the cluster has moved, with its CA only on the nodes', async () => {
+    configure('staging/cluster.json', 'staging', ON_THE_NODES, [1], 'db-1');
+    writeFileSync('package.json', '{}');
+    expect(await certs('--renew')).toMatchObject({ code: 0 });
+  });
+
+  it('renews from elsewhere under any name of this machine', async () => {
+    for (const host of ['::1', 'localhost', '127.0.0.1']) {
+      const config = configure('deploy/cluster.json', 'staging', ON_THE_NODES, [1], host);
+      expect(await certs('--renew', '--config', config), host).toMatchObject({ code: 0 });
+    }
   });
 
   it.each([
