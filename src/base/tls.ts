@@ -28,6 +28,10 @@ export interface PortTlsOptions {
   readonly clientCertificates: 'required' | 'requested' | 'none';
 }
 
+/** The OIDs of extended key usages. A certificate without that extension is valid for both. */
+export const SERVER_AUTHENTICATION = '1.3.6.1.5.5.7.3.1';
+export const CLIENT_AUTHENTICATION = '1.3.6.1.5.5.7.3.2';
+
 /** The handshake timeout. A healthy client needs a few ms; the margin is for slow networks and a busy event loop. */
 export const HANDSHAKE_TIMEOUT_MS = 5_000;
 /**

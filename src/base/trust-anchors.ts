@@ -18,6 +18,11 @@ export function certificatesInPem(pem: string | Buffer): X509Certificate[] {
   return [...textOf(pem).matchAll(CERTIFICATE_PATTERN)].flatMap(([block]) => tryParse(block) ?? []);
 }
 
+/** Includes the other labels that OpenSSL reads, such as TRUSTED CERTIFICATE. */
+export function hasPemCertificate(pem: string | Buffer): boolean {
+  return textOf(pem).includes('CERTIFICATE-----');
+}
+
 export function hasSigned(issuer: X509Certificate, signed: X509Certificate): boolean {
   return signed.checkIssued(issuer) && signed.verify(issuer.publicKey);
 }

@@ -4,7 +4,7 @@ import { createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
-import type { TlsIdentity } from '../base/tls.ts';
+import { CLIENT_AUTHENTICATION, SERVER_AUTHENTICATION, type TlsIdentity } from '../base/tls.ts';
 import { hasSigned, isIntermediateAnchor } from '../base/trust-anchors.ts';
 import { parseCertificates, readPem } from './pem.ts';
 import { filePermissionWarnings } from './problems.ts';
@@ -15,11 +15,8 @@ import type { Config, TlsConfig } from './schema.ts';
 /** Leaves enough time to notice the warning and get a new certificate. */
 const EXPIRY_WARNING_DAYS = 30;
 const DAY_MS = 24 * 3600 * 1000;
-/**
- * The extended key usage OIDs for server and client authentication. A node needs both, because it accepts some peer
- * connections and initiates others.
- */
-const PEER_KEY_USAGES = ['1.3.6.1.5.5.7.3.1', '1.3.6.1.5.5.7.3.2'];
+/** A node accepts some peer connections and initiates others. */
+const PEER_KEY_USAGES = [SERVER_AUTHENTICATION, CLIENT_AUTHENTICATION];
 
 export interface TlsFiles {
   readonly identity: TlsIdentity;

@@ -3,7 +3,7 @@ import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';
-import { findTlsMistake } from '../../client/nodes/socket.ts';
+import { findCertificateFlaw, findTlsMistake } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
@@ -208,10 +208,18 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
 
 function sendRequest(tried: ClientRequest, post: string | undefined): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    tried.once('response', resolve);
+    tried.once('response', (response) => {
+      // The admin port completes the handshake with any certificate, because health probes have none.
+      const flaw = response.statusCode === 403 ? findCertificateFlaw(response.socket) : null;
+      if (flaw === null) return resolve(response);
+      reject(new NodeFailure('TLS_REFUSED', flaw));
+      tried.destroy();
+    });
     tried.on('error', (error) => {
-      const isRefused = tried.socket !== null && findTlsMistake(tried.socket, error) !== null;
-      reject(isRefused ? new NodeFailure('TLS_REFUSED', error.message) : error);
+      const mistake = tried.socket && findTlsMistake(tried.socket, error);
+      if (mistake === null) return reject(error);
+      // The error of `identityCheck`, which has no code, already names the cause.
+      reject(new NodeFailure('TLS_REFUSED', 'code' in error ? mistake : error.message));
     });
     tried.end(post);
   });

@@ -4,6 +4,7 @@ import type { ConnectionOptions } from 'node:tls';
 import { RaftkvError } from '../../base/errors.ts';
 import { describeFileError } from '../../base/file-errors.ts';
 import { unquote } from '../../base/user-input.ts';
+import type { TlsSettingNames } from '../../client/nodes/socket.ts';
 import { parseUrl } from '../../client/options.ts';
 import { readTextFile } from '../../config/text-files.ts';
 import { readApplicationTls } from '../../config/tls-files.ts';
@@ -22,6 +23,7 @@ export interface ApplicationAccess {
   readonly nodes: readonly string[];
   readonly login: ServerLogin | null;
   readonly tls: (() => ConnectionOptions) | null;
+  readonly tlsSettingNames: TlsSettingNames;
 }
 
 export const PATH_VARIABLES = ['RAFTKV_AUTH_FILE', 'RAFTKV_TLS_CA', 'RAFTKV_TLS_CLIENT_CERT', 'RAFTKV_TLS_CLIENT_KEY'];
@@ -56,15 +58,18 @@ export async function loadApplicationAccess({ url, credentials }: ApplicationSou
       nodes: fromUrl?.nodes ?? [],
       login: await completeLogin(fromUrl?.user, password),
       tls: tlsFromVariables(fromUrl?.tls !== undefined),
+      tlsSettingNames: { ca: 'RAFTKV_TLS_CA', keyPair: 'RAFTKV_TLS_CLIENT_CERT and RAFTKV_TLS_CLIENT_KEY' },
     };
   }
   const { nodes, user } = readBundleOptions(credentials);
   const readLogin = () => `${fromUrl?.user ?? user} ${password ?? readBundleFile(credentials, 'password').trimEnd()}`;
+  const ca = join(credentials, 'ca.crt');
   const pem = join(credentials, 'client.pem');
   return {
     nodes: fromUrl?.nodes ?? nodes,
     login: new LoginSource(rereading([join(credentials, 'password')], () => [readLogin()])),
-    tls: loadTls({ ca: join(credentials, 'ca.crt'), cert: pem, key: pem }),
+    tls: loadTls({ ca, cert: pem, key: pem }),
+    tlsSettingNames: { ca, keyPair: pem },
   };
 }
 

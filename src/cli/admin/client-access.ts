@@ -19,6 +19,7 @@ export async function loadNodeAccess(
   return nodes.map((node) => ({
     address: { host: node.host, port: node.clientPort },
     tls,
+    tlsSettingNames: { ca: 'tls.ca', keyPair: 'tls.clientCert and tls.clientKey' },
     login,
     verify: (server) => verifyNode(config, node, server),
   }));
@@ -38,10 +39,11 @@ async function loadClientTls(
 /** Gives the client library the credentials of `nodes`, which all have the same. */
 export function credentialSettingsOf(
   nodes: readonly ServerAccess[],
-): Pick<ClientSettings, 'tls' | 'login' | 'switchLogin'> {
-  const [{ tls, login } = { tls: null, login: null }] = nodes;
+): Pick<ClientSettings, 'tls' | 'tlsSettingNames' | 'login' | 'switchLogin'> {
+  const [{ tls, tlsSettingNames, login } = { tls: null, tlsSettingNames: undefined, login: null }] = nodes;
   return {
     tls: typeof tls === 'function' ? async () => tls() : tls,
+    tlsSettingNames,
     login: login === null ? null : async () => currentLogin(login) ?? '',
     switchLogin: (refused) => switchLogin(login, refused),
   };

@@ -16,6 +16,7 @@ import {
 } from './application-access.ts';
 import { loadNodeAccess } from './client-access.ts';
 import { readClusterId } from './cluster-check.ts';
+import { mistakeOf } from './node-failure.ts';
 import { connectServer, readStats, type ServerAccess } from './text-connection.ts';
 
 /** Stops a command whose environment names one cluster, and whose working directory has the configuration of another. */
@@ -60,7 +61,7 @@ export async function requireOneCluster(file: string, invocation: Invocation): P
   } catch (error) {
     if (!(error instanceof RaftkvError)) throw error;
     const message = `${inEnvironment}, and ${inFile}. Cannot tell whether they are the same: ${error.message}`;
-    throw new RaftkvError(error.code, message, remedy, error);
+    throw new RaftkvError(mistakeOf(error) ?? error.code, message, remedy, error);
   }
   throw new RaftkvError('WRONG_CLUSTER', `${inEnvironment}, but ${inFile}`, remedy);
 }
@@ -88,7 +89,7 @@ async function identify(nodes: readonly ServerAccess[]): Promise<Identity> {
   try {
     return await Promise.any(withId).catch(() => Promise.any(requests));
   } catch (error) {
-    throw error instanceof AggregateError ? error.errors[0] : error;
+    throw error instanceof AggregateError ? (error.errors.find(mistakeOf) ?? error.errors[0]) : error;
   } finally {
     clearTimeout(timer);
     // Closes all connections.

@@ -87,7 +87,7 @@ const MISTAKES: Readonly<Record<Mistake, Explanation>> = {
   WRONG_CLUSTER: ['another cluster is using the ports', WRONG_CLUSTER_REMEDY],
   TLS_REFUSED: [
     'no node completed the TLS handshake',
-    'Use the tls settings and certificates of the running cluster. Check whether the CA differs or a certificate has expired (`raftkv certs --renew`).',
+    'Use the tls settings and certificates of the running cluster. If you have just changed tls in the configuration, restart the nodes (docs/guides/security.md).',
   ],
   ACCESS_REFUSED: [
     'the admin port denied access',

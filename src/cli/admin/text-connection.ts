@@ -4,7 +4,8 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
-import { findTlsMistake, openSocket } from '../../client/nodes/socket.ts';
+import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket, type TlsSettingNames } from '../../client/nodes/socket.ts';
+import { TLS_REMEDY } from '../../client/nodes/tls-check.ts';
 import { keyText } from '../terminal/output.ts';
 import { type Current, currentLogin, currentOf, type ServerLogin, switchLogin } from './credentials.ts';
 import { TLS_REFUSED } from './node-failure.ts';
@@ -16,6 +17,7 @@ import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from './silence.ts';
 export interface ServerAccess {
   readonly address: NodeAddress;
   readonly tls: Current<ConnectionOptions> | null;
+  readonly tlsSettingNames?: TlsSettingNames | undefined;
   /** `user password`, for a server that requires a login. */
   readonly login: ServerLogin | null;
   /**
@@ -53,6 +55,7 @@ const STATUS_REMEDY = 'Run `raftkv status` to see which nodes are up and ready.'
 export const NODE_REMEDIES = {
   connection: STATUS_REMEDY,
   silence: STATUS_REMEDY,
+  tls: TLS_REMEDY,
   login:
     'Set RAFTKV_AUTH_FILE to a file containing one line, user:password, or correct the login of --url or --credentials.',
 };
@@ -61,6 +64,7 @@ const COPY_SOURCE_REMEDIES = {
     'Check that the server is running and reachable. It must be memcached or raftkv and accept the text protocol, ' +
     'which rules out SASL (-S). If it uses TLS, pass --from-tls with its CA file.',
   silence: 'Check that the server is not frozen or overloaded, and that no firewall drops the connection.',
+  tls: 'Pass --from-tls only if the server uses TLS, and with the file of the CA that has signed its certificate.',
   login: 'Pass --from-auth-file with a file containing one line, user:password.',
 };
 
@@ -172,7 +176,8 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
   let tlsMistake: string | null = null;
-  const socket = openSocket({ address }, currentOf(tls));
+  const tlsOptions = currentOf(tls);
+  const socket = openSocket({ address }, tlsOptions, true);
   const fail = (error: unknown) => {
     failure ??= error;
     socket.destroy();
@@ -199,13 +204,21 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
       fail(error instanceof RaftkvError && error.code === 'MESSAGE_INVALID' ? protocolError(error.message) : error);
     }
   });
+  const diagnose = (error: Error | null) => {
+    if (socket.bytesRead > 0) return;
+    const mistake = findTlsMistake(socket, error, tlsOptions?.cert !== undefined, access.tlsSettingNames);
+    if (!mistake?.endsWith(AMBIGUOUS_HANG_UP)) tlsMistake ??= mistake;
+  };
+  socket.on('end', () => diagnose(null));
   socket.on('error', (error) => {
-    if (socket.bytesRead === 0) tlsMistake = findTlsMistake(socket, error);
-    closeReason = tlsMistake ?? error.message.trim();
+    diagnose(error);
+    closeReason = error.message.trim();
   });
   socket.on('close', () => {
-    const cause = tlsMistake === null ? undefined : TLS_REFUSED;
-    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy, cause);
+    failure ??=
+      tlsMistake === null
+        ? new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy)
+        : new RaftkvError('PEER_UNREACHABLE', `${endpoint}: ${tlsMistake}`, remediesFor(access).tls, TLS_REFUSED);
     pending?.reject(failure);
     pending = null;
   });

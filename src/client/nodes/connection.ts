@@ -21,7 +21,7 @@ import {
 } from './greeting.ts';
 import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
-import { findTlsMistake, isHangUp, openSocket } from './socket.ts';
+import { findTlsMistake, isHangUp, openSocket, type TlsSettingNames } from './socket.ts';
 import { IdleTimer } from './timers.ts';
 import type { PacedHandshake, TlsPacing } from './tls-pacing.ts';
 
@@ -52,6 +52,8 @@ export interface ClientSettings {
   readonly requiredClusterId?: string;
   /** A function is called for each connection, as is that of `login`. */
   readonly tls: ConnectionOptions | (() => Promise<ConnectionOptions>) | null;
+  /** For error messages, if the user has not set `tls` as an option of the library. */
+  readonly tlsSettingNames?: TlsSettingNames | undefined;
   /** `user password`, or null for none. It is sent only to nodes that require a login. */
   readonly login: string | (() => Promise<string>) | null;
   /** Called with a login that a node has refused. True means that `login` now gives another, so calls can retry. */
@@ -363,7 +365,7 @@ export class Connection<Request> {
   #handleFailure(error: Error | null): CloseInfo {
     const message = error?.message ?? 'the node closed the connection';
     if (this.#receivedAtMs !== null) return this.#close('failed', message);
-    const mistake = findTlsMistake(this.#socket, error, this.#hasCertificate);
+    const mistake = findTlsMistake(this.#socket, error, this.#hasCertificate, this.#settings.tlsSettingNames);
     if (mistake !== null) return this.#close('tls', mistake);
     return this.#close(isHangUp(error) ? 'hung-up' : 'failed', message, reasonOf(error));
   }

@@ -195,7 +195,7 @@ export class NodePool {
     const verified: ConnectionEvents<Request> = {
       ...events,
       onReady: (cluster) => {
-        this.#tlsCheck.recordSuccess();
+        this.#tlsCheck.recordSuccess(node);
         this.#stateOf(node).problem = null;
         this.#verify(node, connection, cluster, () => {
           events.onReady(cluster);
@@ -204,7 +204,8 @@ export class NodePool {
       },
       // A node that had not joined a cluster at the time of the greeting reports its id here.
       onClusterNotice: (notice) => this.#verify(node, connection, notice, () => {}),
-      onClosed: (info) => {
+      onClosed: (closed) => {
+        const info = this.#tlsCheck.diagnose(node, closed);
         if (info.cause !== 'closed-by-client') {
           this.#stateOf(node).problem = info.message;
           this.#stateOf(node).hasTlsMistake = isTlsMistake(info);

@@ -10,21 +10,23 @@ import {
 } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
-import { HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
-import { withTrustAnchors } from '../../base/trust-anchors.ts';
+import { CLIENT_AUTHENTICATION, HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
+import { hasPemCertificate, withTrustAnchors } from '../../base/trust-anchors.ts';
 import type { NodeAddress } from './greeting.ts';
 
+/** @param inspectsCertificate for a caller that does not retry, and so must explain the first hangup */
 export function openSocket(
   { address, lookup }: { readonly address: NodeAddress; readonly lookup?: LookupFunction },
   tls: ConnectionOptions | null,
+  inspectsCertificate = false,
 ): Socket {
   const target = { ...address, ...(lookup && { lookup }) };
   if (tls === null) return connectTcp(target);
   const secureContext = tls.secureContext ?? secureContextOf(tls);
   const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
-    if (hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket));
+    if (inspectsCertificate || hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket));
   });
-  openingTimesMs.set(socket, systemClock.monotonicMs());
+  openings.set(socket, { atMs: systemClock.monotonicMs(), ca: tls.ca });
   return socket.once('close', () =>
     socket.bytesRead === 0 && socket.authorized ? hangUps.add(address) : hangUps.delete(address),
   );
@@ -33,7 +35,7 @@ export function openSocket(
 /** Inspecting certificates costs as much as the handshake, so it waits until a node has hung up after one. */
 const hangUps = new WeakSet<NodeAddress>();
 
-const openingTimesMs = new WeakMap<Socket, number>();
+const openings = new WeakMap<Socket, { readonly atMs: number; readonly ca: ConnectionOptions['ca'] }>();
 
 let latest: { readonly content: unknown[]; readonly context: SecureContext } | undefined;
 
@@ -52,17 +54,22 @@ function secureContextOf(tls: ConnectionOptions): SecureContext {
 const certificateFlaws = new WeakMap<Socket, string | null>();
 
 /** Says why a node must reject the client's certificate. Null for a proxy, which may trust any CA. */
-function findCertificateFlaw(socket: TLSSocket): string | null {
+export function findCertificateFlaw(socket: Socket): string | null {
+  if (!(socket instanceof TLSSocket)) return null;
   const own = socket.getX509Certificate();
-  if (!own) return null;
+  // A server lists its signature algorithms only when it requests a certificate.
+  if (!own || socket.getSharedSigalgs().length === 0) return null;
   const { subjectaltname, issuerCertificate } = socket.getPeerCertificate(true);
   if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return null;
   const rejected = 'the node does not accept the client certificate';
-  if (Date.parse(own.validTo) < systemClock.wallMs()) return `${rejected}, which expired on ${own.validTo}`;
+  if (Date.parse(own.validTo) < systemClock.wallMs()) return `${rejected}, which expired on ${own.validTo}; renew it`;
+  const purposes: readonly string[] | undefined = own.keyUsage;
+  if (purposes !== undefined && !purposes.includes(CLIENT_AUTHENTICATION))
+    return `${rejected}, whose extended key usage lacks client authentication`;
   if (!own.verify(new X509Certificate(issuerCertificate.raw).publicKey)) return `${rejected}, which is from another CA`;
   // It may become valid in a moment, so this must not stop the client from retrying.
   const isEarly = Date.parse(own.validFrom) > systemClock.wallMs();
-  return isEarly ? `tls.cert is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}` : null;
+  return isEarly ? `the client certificate is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}` : null;
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
@@ -82,25 +89,40 @@ export function isHangUp(error: Error | null): boolean {
   return error === null || ['ECONNRESET', 'EPIPE'].includes(codeOf(error));
 }
 
+/** Where the user has configured the CA, and the client's certificate and key. */
+export interface TlsSettingNames {
+  readonly ca: string;
+  readonly keyPair: string;
+}
+
+const OPTION_NAMES: TlsSettingNames = { ca: 'tls.ca', keyPair: 'tls.cert and tls.key' };
+
 /** Explains why a socket has closed before it received anything. Null unless the TLS options may be the cause. */
-export function findTlsMistake(socket: Socket, error: Error | null, hasCertificate = false): string | null {
+export function findTlsMistake(
+  socket: Socket,
+  error: Error | null,
+  hasCertificate = false,
+  names = OPTION_NAMES,
+): string | null {
   if (!(socket instanceof TLSSocket)) return null;
   const code = codeOf(error);
   if (NOT_TLS_CODES.includes(code)) return 'the server does not use TLS, but tls is set';
   if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
-    return 'the node requires a client certificate: set tls.cert and tls.key';
+    return `the node requires a client certificate: set ${names.keyPair}`;
   if (code.startsWith('ERR_SSL_')) return MISMATCH_CODE.test(code) ? `the TLS handshake failed (${code})` : null;
-  if (code === 'CERT_HAS_EXPIRED') return "the node's certificate or its CA has expired";
+  if (code === 'CERT_HAS_EXPIRED') return "the node's certificate or its CA has expired; renew it";
   if (code === 'CERT_NOT_YET_VALID') return "the node's certificate or its CA is not valid yet; check the clocks";
   const flaw = certificateFlaws.get(socket);
   if (isHangUp(error) && hasCertificate && flaw) return flaw;
+  const opening = openings.get(socket);
   // A node also hangs up on a handshake that takes too long, because either side was frozen.
-  const isPrompt =
-    systemClock.monotonicMs() - (openingTimesMs.get(socket) ?? Number.POSITIVE_INFINITY) < HANDSHAKE_TIMEOUT_MS;
+  const isPrompt = systemClock.monotonicMs() - (opening?.atMs ?? Number.POSITIVE_INFINITY) < HANDSHAKE_TIMEOUT_MS;
   if (isHangUp(error)) return socket.authorized && hasCertificate && isPrompt ? AMBIGUOUS_HANG_UP : null;
-  return socket.authorizationError
-    ? `the node's certificate is not trusted; check tls.ca and the host name (${error?.message})`
-    : null;
+  if (!socket.authorizationError) return null;
+  // Node.js ignores whatever is not a certificate in `ca`, and then trusts nothing.
+  if (opening?.ca && ![opening.ca].flat().some(hasPemCertificate))
+    return `${names.ca} contains no PEM certificate; pass the contents of the CA file, not its path`;
+  return `the node's certificate is not trusted; check ${names.ca} and the host name (${error?.message})`;
 }
 
 function codeOf(error: Error | null): string {

@@ -1,14 +1,15 @@
 /**
  * Recognizes TLS options that cannot work, so that a new client fails at once instead of retrying until its timeout.
- * A client that has connected before keeps retrying, because certificates are replaced one node at a time.
+ * A client that has connected before keeps retrying, because certificates are replaced one node at a time, but
+ * its errors name the cause too.
  */
+import type { Socket } from 'node:net';
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from './socket.ts';
 
-export const TLS_REMEDY =
-  "Renew any expired certificate, and make the client's tls option match the cluster's (docs/guides/security.md).";
+export const TLS_REMEDY = 'Correct the TLS setting or the certificate that the error names (docs/guides/security.md).';
 
 /** Whether a connection has failed because of a certificate or a TLS option, and not because of an outage. */
 export function isTlsMistake({ cause, message }: CloseInfo): boolean {
@@ -22,6 +23,7 @@ export class TlsCheck {
   /** The mistake that each node's latest failure proves, if any. Null once any attempt has succeeded. */
   #mistakes: WeakMap<Endpoint, string | null> | null = new WeakMap();
   readonly #tlsNodes = new WeakSet<Endpoint>();
+  readonly #probes = new WeakMap<Endpoint, Socket>();
 
   constructor(endpoints: Endpoints, settings: ClientSettings, onMistake: (error: RaftkvError) => void) {
     this.#endpoints = endpoints;
@@ -29,12 +31,14 @@ export class TlsCheck {
     this.#onMistake = onMistake;
   }
 
-  recordSuccess(): void {
+  recordSuccess(node: Endpoint): void {
     this.#mistakes = null;
+    this.#tlsNodes.delete(node);
+    this.#probes.get(node)?.destroy();
   }
 
   recordFailure(node: Endpoint, info: CloseInfo): void {
-    this.#mistakes?.set(node, this.#diagnose(node, info));
+    this.#mistakes?.set(node, isTlsMistake(info) ? info.message : null);
     const all = this.#endpoints.all.map((each) => this.#mistakes?.get(each));
     const proven = all.filter(Boolean);
     // One node with a bad certificate is no reason to fail while the others are restarting.
@@ -42,12 +46,13 @@ export class TlsCheck {
       this.#onMistake(new RaftkvError('TLS_REFUSED', proven[0], TLS_REMEDY));
   }
 
-  #diagnose(node: Endpoint, info: CloseInfo): string | null {
-    if (isTlsMistake(info)) return info.message;
-    if (info.cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return null;
-    if (this.#tlsNodes.has(node)) return `${node.label}: the node requires TLS, but tls is not set`;
-    this.#probe(node);
-    return null;
+  /** Replaces a hangup with its cause, once the node has proven to require TLS. */
+  diagnose(node: Endpoint, info: CloseInfo): CloseInfo {
+    if (info.cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return info;
+    if (this.#tlsNodes.has(node))
+      return { ...info, cause: 'tls', message: `${node.label}: the node requires TLS, but tls is not set` };
+    if (!this.#probes.has(node)) this.#probe(node);
+    return info;
   }
 
   /**
@@ -56,12 +61,18 @@ export class TlsCheck {
    */
   #probe(node: Endpoint): void {
     const socket = openSocket(node, { rejectUnauthorized: false }).unref();
+    this.#probes.set(node, socket);
+    socket.once('close', () => this.#probes.delete(node));
     socket.setTimeout(this.#settings.nodeTimeoutMs, () => socket.destroy());
     socket.on('error', () => {});
     socket.once('secureConnect', () => {
-      socket.on('data', () => this.#tlsNodes.add(node));
+      socket.once('data', () => {
+        this.#tlsNodes.add(node);
+        socket.end();
+      });
       socket.on('error', (error) => findTlsMistake(socket, error) && this.#tlsNodes.add(node));
-      socket.end('mn\r\n');
+      // A proxy may drop the response once the client has closed its side.
+      socket.write('mn\r\n');
     });
   }
 }

@@ -120,6 +120,7 @@ describe('a client with the wrong TLS options', async () => {
     ['an expired certificate', mutual, expired, 'the client certificate, which expired on'],
     ['an expired node certificate', { ...mutual, identity: expired }, own, 'or its CA has expired'],
     ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
+    ['a path for the CA', mutual, { ...own, ca: 'certs/ca.crt' }, 'pass the contents of the CA file, not its path'],
     ['TLS for a plain port', null, own, 'does not use TLS'],
   ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
     const { client } = clientOf([await serve(server), closedPort()], { ...(tls && { tls }), timeoutMs: 100_000 });
@@ -157,9 +158,31 @@ describe('a client with the wrong TLS options', async () => {
       .poll(() => client.follow('a').catch((error) => error), PATIENCE)
       .toMatchObject({
         code: 'NOT_DONE',
-        message: expect.stringContaining('which expired on'),
-        remedy: expect.stringContaining('Renew'),
+        message: expect.stringMatching(/which expired on .*; renew it/),
+        remedy: expect.stringContaining('certificate'),
       });
+  });
+
+  it('says that the nodes require TLS if they turn it on while it runs, and recovers if they turn it off', async () => {
+    const [plain, secure] = [await serve(null), await serve(mutual)];
+    let target = plain;
+    const sockets: Socket[] = [];
+    const port = await listen((socket) => {
+      sockets.push(socket);
+      pipeline(socket, connect(target, '127.0.0.1'), socket, () => {});
+    });
+    const { client, errors } = clientOf([port], { timeoutMs: 300, discovery: false });
+    const get = () => client.get('a').catch((error) => error);
+    await expect.poll(get, PATIENCE).toBeNull();
+    target = secure;
+    for (const socket of sockets) socket.destroy();
+    const message = expect.stringContaining('requires TLS, but tls is not set');
+    await expect
+      .poll(get, PATIENCE)
+      .toMatchObject({ code: 'NOT_DONE', message, remedy: expect.stringContaining('TLS setting') });
+    expect(errors).toContainEqual(expect.objectContaining({ message }));
+    target = plain;
+    await expect.poll(get, PATIENCE).toBeNull();
   });
 
   it('keeps working if only one node has the wrong settings', async () => {
