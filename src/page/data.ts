@@ -1,6 +1,6 @@
 import { h, render } from 'preact';
 import { App } from './explorer/app.tsx';
-import { watchClicks } from './explorer/clicks.ts';
+import { guardWrites, mergeDoubleClicks } from './explorer/clicks.ts';
 import { requireElement } from './view/elements.ts';
 
 /**
@@ -13,4 +13,5 @@ import { requireElement } from './view/elements.ts';
  * up CodeMirror, and `explorer/` has the Preact components.
  */
 render(h(App, null), requireElement('app'));
-watchClicks();
+guardWrites();
+mergeDoubleClicks();

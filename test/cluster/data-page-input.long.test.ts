@@ -7,9 +7,6 @@ import { type DataSite, field, follow, lockValue, press, see, startDataSite, tex
 
 /** Double clicks, buttons that move, Enter and dropped files: input that must not write what the user did not mean. */
 
-const WIDTHS = [320, 360, 420, 520, 700, 832, 840, 1000, 1400];
-const WRITES = /^(Save|Create|Undo|Delete|Break|Overwrite|Recreate|Keep flags)/;
-
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
 
 async function centerOf(target: Locator) {
@@ -19,54 +16,37 @@ async function centerOf(target: Locator) {
   return { x: box.x + box.width / 2, y: box.y + box.height / 2 };
 }
 
-/** Lets the page finish reacting between the two clicks, so that the machine's speed does not matter. */
-async function doubleClick(target: Locator, between: () => Promise<unknown>) {
-  const { mouse } = target.page();
+/**
+ * Clicks the same spot again after each step. The events carry their own times, so that the page can finish reacting
+ * between them, and the machine's speed does not matter.
+ */
+async function clickRepeatedly(target: Locator, intervalMs: number, ...steps: (() => Promise<unknown>)[]) {
+  const session = await target.page().context().newCDPSession(target.page());
+  const point = await centerOf(target);
+  const startMs = Date.now();
+  for (let at = 0; at <= steps.length; at++) {
+    const event = { ...point, clickCount: at + 1, timestamp: (startMs + at * intervalMs) / 1000 };
+    for (const type of ['mousePressed', 'mouseReleased'] as const)
+      await session.send('Input.dispatchMouseEvent', { type, button: 'left', ...event });
+    await steps[at]?.();
+  }
+}
+
+const doubleClick = (target: Locator, between: () => Promise<unknown>) => clickRepeatedly(target, 150, between);
+
+/** Stops the clock by which the page tells how long a button has been in its place. */
+const stopClock = (page: Page) => page.evaluate('{ const nowMs = performance.now(); performance.now = () => nowMs; }');
+const resumeClock = (page: Page) => page.evaluate('delete performance.now');
+
+/** Clicks where the button is, as a user who aimed at something else would, and expects the page to start no write. */
+async function expectStrayClickIgnored(target: Locator) {
+  const page = target.page();
+  await target.scrollIntoViewIfNeeded();
   const { x, y } = await centerOf(target);
-  await mouse.click(x, y);
-  await between();
-  await mouse.down({ clickCount: 2 });
-  await mouse.up({ clickCount: 2 });
+  const status = await page.getByRole('status').last().textContent();
+  await page.mouse.click(x, y);
+  expect(await page.getByRole('status').last().textContent()).toBe(status);
 }
-
-interface Place {
-  readonly name: string;
-  readonly size: string;
-  readonly box: { left: number; right: number; top: number; bottom: number };
-}
-
-/** The visible part of each button that can be clicked. */
-const BUTTONS = `[...(document.querySelector('dialog') ?? document).querySelectorAll('button')].map((each) => {
-  const { left, right, top, bottom } = each.getBoundingClientRect();
-  const limit = each.closest('.item, .results')?.getBoundingClientRect().bottom ?? bottom;
-  const box = { left, right, top, bottom: Math.min(bottom, limit) };
-  return { name: each.textContent, size: innerWidth + 'x' + innerHeight, box };
-})`;
-
-async function placesOf(page: Page, heights = [720]): Promise<Place[]> {
-  const places: Place[] = [];
-  for (const height of heights)
-    for (const width of WIDTHS) {
-      await page.setViewportSize({ width, height });
-      places.push(...(await page.evaluate<Place[]>(BUTTONS)));
-    }
-  return places;
-}
-
-const overlap = ({ box: a }: Place, { box: b }: Place) =>
-  Math.min(a.right, b.right) > Math.max(a.left, b.left) && Math.min(a.bottom, b.bottom) > Math.max(a.top, b.top);
-const roleOf = ({ name }: Place) => name.replace('Create', 'Save');
-
-/** Names each button that writes and is now where a different button was. */
-const takeovers = (before: Place[], after: Place[]) =>
-  after
-    .filter(({ name }) => WRITES.test(name))
-    .flatMap((now) =>
-      before
-        .filter((old) => old.size === now.size && roleOf(old) !== roleOf(now) && overlap(old, now))
-        .map((old) => `${now.name} replaces ${old.name} at ${now.size}`),
-    );
-const only = (places: Place[], ...names: string[]) => places.filter(({ name }) => names.includes(name));
 
 describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM})`, () => {
   let site: DataSite;
@@ -101,7 +81,7 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
   describe('a double click', () => {
     it('switches Formatted once', async () => {
       const { page } = await open('{"a":1}');
-      await button(page, 'Formatted').dblclick();
+      await doubleClick(button(page, 'Formatted'), () => see(page, '{"a":1}'));
       expect(await textOf(page)).toBe('{"a":1}');
     });
 
@@ -132,70 +112,117 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
     });
   });
 
+  it('opens three folders for three clicks on one spot, 400 ms apart', async () => {
+    await site.set('walk:one:two:three:item', '');
+    const page = await site.open('#prefix=walk:');
+    const steps = ['two:', 'three:'].map((name) => () => see(page, name));
+    await clickRepeatedly(page.getByRole('link', { name: 'one:' }), 400, ...steps);
+    await expect.poll(() => page.evaluate('location.hash')).toMatch(/walk:one:two:three:$/);
+  });
+
   describe('a button that writes', () => {
-    it('never takes the place of another while an item is created, saved and restored', async () => {
-      const { page, key } = await openNew();
-      const screens: Place[][] = [];
-      const record = async (text: string | RegExp) => {
-        await see(page, text);
-        screens.push(only(await placesOf(page), 'Create', 'Save', 'Delete', 'Undo', 'Dismiss', 'Stop waiting'));
-      };
-      await field(page).fill('first');
-      await record('Create');
-      await press(page, 'Create');
-      await record(/^Delete$/);
-      await press(page, 'Dismiss');
-      await record('Undo');
+    it.each([
+      { width: 844, height: 340 },
+      { width: 320, height: 568 },
+    ])('ignores a click when a conflict has just brought it, at $width x $height', async (size) => {
+      const { page, key } = await open('first');
+      await page.setViewportSize(size);
+      await field(page).fill('mine');
+      await stopClock(page);
+      await site.set(key, 'theirs');
+      await expectStrayClickIgnored(button(page, 'Overwrite with my version'));
+      expect((await site.get(key))?.value).toBe('theirs');
+      await resumeClock(page);
+      await press(page, 'Overwrite with my version');
+      await see(page, /^Saved/);
+    });
+
+    it('ignores a click when it has just moved, but not the keyboard', async () => {
+      const { page, key } = await open('first');
+      await page.setViewportSize({ width: 844, height: 340 });
+      await field(page).fill('mine');
+      await button(page, 'Save').click({ trial: true });
+      await stopClock(page);
+      await site.set(key, 'theirs');
+      await see(page, 'Stored version');
+      await expectStrayClickIgnored(button(page, 'Save'));
+      await button(page, 'Overwrite with my version').press('Enter');
+      await see(page, /^Saved/);
+    });
+
+    it('ignores a click when it has just taken the place of Stop waiting or Dismiss', async () => {
+      const { page, key } = await open('first');
       await field(page).fill('second');
       await page.route('**/transactions?*', (route) => route.abort());
       await press(page, 'Save');
-      await record('Stop waiting');
+      await see(page, 'Stop waiting');
+      await stopClock(page);
       await page.unrouteAll();
-      await record(`Saved ${key}`);
-      await press(page, 'Undo');
-      await record('Undid');
+      await expectStrayClickIgnored(button(page, 'Undo'));
+      await resumeClock(page);
+      await button(page, 'Undo').click({ trial: true });
+      await stopClock(page);
       await press(page, 'Dismiss');
-      await record('Save');
-      expect(screens.slice(1).flatMap((after, at) => takeovers(screens[at] ?? [], after))).toEqual([]);
+      await expectStrayClickIgnored(page.getByRole('button', { name: 'Undo' }));
+      expect((await site.get(key))?.value).toBe('second');
     });
 
-    it('never takes the place of Discard edit when another client creates the item again', async () => {
-      const { page, key } = await open('first');
-      await field(page).fill('mine');
-      await site.api.post('/transactions', { data: { operations: [{ op: 'delete', key }] } });
-      await see(page, 'This item was deleted');
-      const before = only(await placesOf(page), 'Discard edit');
-      await site.set(key, 'theirs');
-      await button(page, 'Delete').waitFor();
-      expect(takeovers(before, only(await placesOf(page), 'Delete'))).toEqual([]);
+    it.each([
+      ['Delete', 'Delete item', 'value', {}],
+      ['Break', 'Break lock', lockValue('holder'), { ttl: 3600 }],
+    ])('ignores a click when %s has just opened its dialog', async (opener, action, value, fields) => {
+      const key = `shop:${++names}`;
+      await site.set(key, value, fields);
+      const page = await site.open(`#key=${key}`);
+      await stopClock(page);
+      await press(page, opener);
+      await expectStrayClickIgnored(button(page, action));
+      await resumeClock(page);
+      await press(page, action);
+      await expect.poll(() => site.get(key)).toBeUndefined();
+    });
+  });
+
+  describe('a deletion', () => {
+    async function openDeleted() {
+      const { page, key } = await open('precious');
+      await press(page, 'Delete');
+      await press(page, 'Delete item');
+      await see(page, /^Deleted/);
+      return { page, key };
+    }
+
+    it('can be undone after Create in the untouched form', async () => {
+      const { page, key } = await openDeleted();
+      await button(page, 'Create').press('Enter');
+      await see(page, /^(Saved|Nothing was changed)/);
+      expect(await site.get(key)).toBeUndefined();
+      await press(page, `Undo deleting ${key}`);
+      await see(page, /^Undid/);
+      expect((await site.get(key))?.value).toBe('precious');
     });
 
-    it('never takes the place of Save when a conflict appears, however low the window', async () => {
-      const heights = [400, 440, 480, 520];
-      const { page, key } = await open('first');
-      await field(page).fill('mine');
-      const before = await placesOf(page, heights);
-      await site.set(key, 'theirs');
-      await see(page, 'Stored version');
-      expect(takeovers(only(before, 'Save'), await placesOf(page, heights))).toEqual([]);
+    it('can be undone after opening and editing another item', async () => {
+      await site.set('shop:0', 'neighbor');
+      const { page, key } = await openDeleted();
+      await page.getByTitle('shop:0', { exact: true }).click();
+      await see(page, 'neighbor');
+      await field(page).fill('typed');
+      expect(await page.getByRole('button', { name: 'Undo' }).allTextContents()).toEqual([`Undo deleting ${key}`]);
+      await press(page, `Undo deleting ${key}`);
+      await see(page, /^Undid/);
+      expect({ shown: await textOf(page), stored: (await site.get(key))?.value }).toEqual({
+        shown: 'typed',
+        stored: 'precious',
+      });
     });
+  });
 
-    it('never appears in a dialog in the place of the button that opened it', async () => {
-      for (let at = 0; at < 5; at++) await site.set(`lock:${at}`, lockValue('holder'), { ttl: 3600 });
-      const page = await site.open('');
-      await page.setViewportSize({ width: 420, height: 720 });
-      await follow(page, 'Locks');
-      await see(page, 'lock:4');
-      for (const height of [600, 660, 720])
-        for (const at of [1, 2]) {
-          await page.setViewportSize({ width: 420, height });
-          const before = only(await page.evaluate<Place[]>(BUTTONS), 'Break').slice(at, at + 1);
-          await button(page, 'Break').nth(at).click();
-          await see(page, 'Break lock');
-          expect(takeovers(before, await page.evaluate<Place[]>(BUTTONS))).toEqual([]);
-          await press(page, 'Cancel');
-        }
-    });
+  it('stores nothing from an untouched form for a new item', async () => {
+    const page = await site.open('#view=new&prefix=untouched:');
+    await button(page, 'Create').press('Enter');
+    await see(page, /^(Saved|Nothing was changed)/);
+    expect(await site.get('untouched:')).toBeUndefined();
   });
 
   describe('Enter in a new item', () => {
@@ -280,7 +307,7 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       ['LF in text with CRLF', 'old\r\n', ['\nb'], 'would change'],
       ['spacing that saving would remove', '{"a":1}', ['\n\n'], 'would change'],
       ['several files', '', ['a', 'b'], 'one file at a time'],
-      ['more than any item holds', '', ['a'.repeat(8 * 1024 * 1024 + 1)], 'at most 8'],
+      ['more than any item holds', '', ['a'.repeat(8 * 1024 * 1024 + 1)], 'too large'],
       ['a folder', '', [null], 'cannot be read'],
     ])('is refused for %s', async (_, old, contents, reason) => {
       const { page } = await open(old);
@@ -288,6 +315,16 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await drop(field(page), ...contents);
       await see(page, reason);
       expect(await textOf(page)).toBe(shown);
+    });
+
+    it('is refused without hiding that a newer value is stored', async () => {
+      const { page, key } = await open('old');
+      await field(page).click();
+      await site.set(key, 'theirs');
+      await see(page, 'A newer value is stored');
+      await drop(field(page), 'a'.repeat(8 * 1024 * 1024 + 1));
+      await see(page, 'The file was not inserted');
+      expect(await page.locator('.value small').textContent()).toMatch(/too large for an item\. A newer value/);
     });
 
     it('is refused for a read-only item', async () => {

@@ -1,5 +1,6 @@
 import type { Item } from '../store/reads.ts';
 import type { Change, Fields } from './state.ts';
+import { differIn, fieldsIn } from './versions.ts';
 
 /** Turns a change into a transaction. Unlike a URL path, a transaction can name any key. */
 
@@ -34,4 +35,12 @@ export function resultOf({ key, before, fields }: Change, cas: string, sentAtMs:
     ...(fields.ttl !== undefined && timing),
     ...(!isTouch(before, fields) && { cas }),
   };
+}
+
+/** Whether `stored` has been written since the change was planned, and has every field that the change sets. */
+export function isResultOf(change: Change, stored: Item, sentAtMs: number, nowMs: number): boolean {
+  const { before, fields } = change;
+  const result = resultOf(change, stored.cas, sentAtMs, nowMs);
+  if (result === null || (before?.cas === stored.cas && !differIn('ttl', before, stored))) return false;
+  return fieldsIn(fields ?? {}).every((field) => !differIn(field, result, stored));
 }

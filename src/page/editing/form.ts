@@ -16,6 +16,7 @@ export const EMPTY_FORM: Form = {
   draft: {},
   isFocused: false,
   formatsJson: 'ifRegular',
+  unconfirmed: null,
 };
 
 export const isEdited = ({ draft }: Form): boolean => Object.values(draft).some((typed) => typed !== undefined);
@@ -70,6 +71,7 @@ export function afterSave(form: Form, save: Save, result: Item): Form {
 
 export function parseForm(formKey: string, { base, draft, stored }: Form, accepted: Save['accepted']): Save | Obstacle {
   const { value, ttl, flags } = draft;
+  if (formKey === NEW_ITEM && draft.key === undefined) return 'unedited';
   const key = formKey === NEW_ITEM ? unescapeBytes(draft.key ?? '') : formKey;
   if (key === '' || key.length > LIMITS.keyBytes) return 'badKey';
   if (typeof ttl === 'string' && !isIntegerIn(ttl, 1, LIMITS.ttlSeconds)) return 'badTtl';

@@ -48,7 +48,9 @@ function planSave(save: Save, stored: Item | null, isBusy: boolean): Plan {
   const isForced = accepted === 'value' || accepted === 'created';
   const conflict = conflictOf(edited, base, stored);
   if (conflict && conflict !== accepted && !isForced) return stop(stored ? 'changed' : 'missing');
-  if (stored && edited.length === 0) return stop('unedited');
+  // Without an edit, there is something to store only for a typed key, or for a missing item that is still on screen.
+  const isCreation = !stored && (base !== null || save.formKey === NEW_ITEM);
+  if (edited.length === 0 && !isCreation) return stop('unedited');
   // The old TTL may have been down to its last second, and none at all would make a session permanent.
   if (!stored && base && base.ttl !== null && fields.ttl === undefined) return stop('needsTtl');
 

@@ -41,6 +41,8 @@ export interface Form {
   readonly draft: Draft;
   readonly isFocused: boolean;
   readonly formatsJson: FormatsJson;
+  /** A save whose outcome is unknown. If a read shows its fields, they are no conflict and no longer a draft. */
+  readonly unconfirmed: { readonly save: Save; readonly change: Change; readonly sentAtMs: number } | null;
 }
 
 /** Only the fields that the user has changed, as typed. */
@@ -142,6 +144,8 @@ export type Obstacle =
 
 export type Notice = { readonly key: Bytes } & (
   | { readonly kind: 'applied'; readonly intent: Intent; readonly change: Change }
+  /** A read has shown the fields of a save whose outcome was unknown. */
+  | { readonly kind: 'found' }
   | { readonly kind: 'stopped'; readonly obstacle: Obstacle }
   | { readonly kind: 'refused' | 'unknown'; readonly why: string }
 );

@@ -2,7 +2,7 @@ import { lockValueOf } from '../../base/lock-id.ts';
 import type { Bytes } from '../store/bytes.ts';
 import type { Outcome } from '../store/commit.ts';
 import type { Item } from '../store/reads.ts';
-import { operationsOf, resultOf } from './changes.ts';
+import { isResultOf, operationsOf, resultOf } from './changes.ts';
 import {
   afterSave,
   EMPTY_FORM,
@@ -73,7 +73,8 @@ export function step(state: State, event: Event, nowMs: number): Step {
     case 'dismiss':
       return { state: { ...state, notice: null } };
     case 'polled':
-      return { state: event.revision === state.revision ? observe(state, event.key, event.item, nowMs) : state };
+      if (event.revision !== state.revision) return { state };
+      return { state: recognizeSave(observe(state, event.key, event.item, nowMs), event.key, nowMs) };
     case 'read':
       return onRead(state, event.item, nowMs);
     case 'resending':
@@ -111,6 +112,17 @@ function observe(state: State, key: Bytes, stored: Item | null, nowMs: number): 
   const { undo } = state;
   const next = update(state, key, { stored });
   return undo?.key === key ? { ...next, undo: reviseUndo(undo, stored, nowMs) } : next;
+}
+
+/** Offers no Undo, because another client may have written the same fields over a version that the page never saw. */
+function recognizeSave(state: State, key: Bytes, nowMs: number): State {
+  const form = formOf(state, key);
+  const { stored, unconfirmed } = form;
+  if (!stored || !unconfirmed || state.write || state.question) return state;
+  if (!isResultOf(unconfirmed.change, stored, unconfirmed.sentAtMs, nowMs)) return state;
+  // A notice about another item may not have been read yet.
+  const notice: Notice = state.notice && state.notice.key !== key ? state.notice : { kind: 'found', key };
+  return update({ ...state, notice }, key, { ...afterSave(form, unconfirmed.save, stored), unconfirmed: null });
 }
 
 function stepForm(state: State, key: Bytes, event: FormEvent): Step {
@@ -201,8 +213,11 @@ function onOutcome(state: State, outcome: Outcome, nowMs: number): Step {
       return read(state, intent, attempt + 1);
     case 'refused':
       return finish(state, intent, { ...outcome, key });
-    case 'unknown':
-      return finish({ ...state, undo: null }, intent, { ...outcome, key });
+    case 'unknown': {
+      const next =
+        intent.kind === 'save' ? update(state, key, { unconfirmed: { save: intent, change, sentAtMs } }) : state;
+      return finish({ ...next, undo: null }, intent, { ...outcome, key });
+    }
     case 'applied': {
       const result = resultOf(change, outcome.cas, sentAtMs, nowMs);
       const next = { ...showResult(state, intent, result), undo: undoOf(intent, change, result) };
@@ -213,7 +228,7 @@ function onOutcome(state: State, outcome: Outcome, nowMs: number): Step {
 
 function showResult(state: State, intent: Intent, stored: Item | null): State {
   const { key } = intent;
-  const form = { ...formOf(state, key), stored };
+  const form = { ...formOf(state, key), stored, unconfirmed: null };
   if (formKeyOf(intent) === NEW_ITEM) return update(update(state, NEW_ITEM, EMPTY_FORM), key, form);
   if (intent.kind === 'save' && stored) return update(state, key, afterSave(form, intent, stored));
   return update(state, key, isEdited(form) ? form : withBase(form, stored));

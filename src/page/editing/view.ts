@@ -25,8 +25,12 @@ export function view(state: State) {
     unsavedKeys: [...forms].filter(([, each]) => isEdited(each)).map(([key]) => key),
     isBusy: write !== null,
     canStopWaiting: write?.phase === 'committing' && write.delay !== undefined,
-    // Next to a draft, Undo would seem to refer to the typing.
-    canUndo: undo?.obstacle === null && !write && (notice?.kind === 'applied' || (undo.key === openKey && !hasDraft)),
+    canUndo: undo?.obstacle === null && !write,
+    // Without the notice of its write, a plain "Undo" would seem to refer to the open item, or to the typing.
+    undoLabel:
+      undo && notice?.kind !== 'applied'
+        ? `Undo ${undo.change.fields ? 'saving' : 'deleting'} ${keyText(undo.key)}`
+        : 'Undo',
   };
 }
 
@@ -67,6 +71,8 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
   switch (notice.kind) {
     case 'applied':
       return { tone: 'done', text: successText(state, notice, hasDraft) };
+    case 'found':
+      return { tone: 'done', text: `${name} now has the edit that you saved. To revert it, ${UNDO_COMMAND}.` };
     case 'stopped':
       return { tone: 'failed', text: `Nothing was changed. ${OBSTACLE_TEXTS[notice.obstacle](name)}` };
     case 'refused':

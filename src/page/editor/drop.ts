@@ -1,4 +1,3 @@
-import { bytesText } from '../../base/format.ts';
 import { type Bytes, decodeUtf8, escapeValue } from '../store/bytes.ts';
 import { bytesOf, type Editable, fromEditable } from '../store/editable.ts';
 
@@ -11,7 +10,7 @@ const CHUNK_BYTES = 8192;
 
 export async function readDropped([file, ...others]: readonly File[]): Promise<{ bytes: Bytes } | { why: string }> {
   if (others.length > 0) return { why: 'Drop one file at a time.' };
-  if (file && file.size > FILE_BYTES_MAX) return { why: `An item holds at most ${bytesText(FILE_BYTES_MAX)}.` };
+  if (file && file.size > FILE_BYTES_MAX) return { why: 'It is too large for an item.' };
   const buffer = await file?.arrayBuffer().catch(() => undefined);
   if (!buffer) return { why: 'It cannot be read.' };
   let bytes = '';

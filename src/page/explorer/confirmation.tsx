@@ -2,7 +2,6 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../editing/state.ts';
 import { keyText } from '../store/bytes.ts';
-import { avoidLastClick } from './clicks.ts';
 import type { Dispatch } from './use-editing.ts';
 
 export function Confirmation({ question, dispatch }: { question: Question; dispatch: Dispatch }) {
@@ -10,7 +9,6 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
   useLayoutEffect(() => {
     const element = dialog.current;
     element?.showModal();
-    if (element) avoidLastClick(element);
     // Unlike removing the dialog, closing it gives the focus back.
     return () => element?.close();
   }, []);
@@ -26,13 +24,13 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
         </button>
         <button
           type="button"
-          class={question.kind === 'encoded' ? 'danger' : 'primary danger'}
+          class={question.kind === 'encoded' ? 'writes danger' : 'writes primary danger'}
           onClick={() => dispatch({ kind: 'confirm' })}
         >
           {action}
         </button>
         {question.kind === 'encoded' && (
-          <button type="button" class="primary" onClick={() => dispatch({ kind: 'confirm', flags: 0 })}>
+          <button type="button" class="writes primary" onClick={() => dispatch({ kind: 'confirm', flags: 0 })}>
             Save with flags 0
           </button>
         )}

@@ -33,7 +33,7 @@ export function Conflict({
         <strong>{WARNINGS[conflict]}</strong> {needsTtl && 'To recreate it, choose an expiration below.'}
         {stored && !draft.value && 'Its value is kept either way.'}
       </p>
-      <button type="button" onClick={overwrite}>
+      <button type="button" class="writes" onClick={overwrite}>
         {stored ? 'Overwrite' : 'Recreate'} with my version
       </button>
       {stored &&

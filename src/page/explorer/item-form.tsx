@@ -27,9 +27,7 @@ export function ItemForm({
 
   function save(event: Event) {
     event.preventDefault();
-    if (!canWrite) return;
-    if (isNew) edit({});
-    dispatch({ kind: 'save' });
+    if (canWrite) dispatch({ kind: 'save' });
   }
 
   /** Enter in a field submits the form, which would create an empty item before its value has been typed. */
@@ -53,22 +51,17 @@ export function ItemForm({
               Discard edit
             </button>
           )}
-          {canWrite && !isNew && !form.lock && (
-            <button
-              type="button"
-              class={form.stored ? 'danger' : 'absent'}
-              disabled={view.isBusy}
-              onClick={() => dispatch({ kind: 'delete' })}
-            >
+          {canWrite && !isNew && form.stored && !form.lock && (
+            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
               Delete
             </button>
           )}
           {canWrite && (
             <button
               type="submit"
-              class="primary"
+              class="writes primary"
               title="Ctrl+Enter"
-              aria-disabled={view.isBusy || (!!form.base && !form.isEdited)}
+              aria-disabled={view.isBusy || !form.isEdited}
             >
               {form.base ? 'Save' : 'Create'}
             </button>

@@ -39,14 +39,14 @@ export function ReadProblem({ polled: { state, why, last }, retry, readable = []
 export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { stopWaiting: () => void }) {
   const { status, form } = view;
   const element = useRef<HTMLParagraphElement>(null);
-  const button = (name: string, action: () => void) => {
+  const button = (name: string, action: () => void, className = '') => {
     // The button disappears, which would send a keyboard user back to the top of the page.
     const onClick = () => {
       element.current?.focus();
       action();
     };
     return (
-      <button key={name} type="button" onClick={onClick}>
+      <button key={name} type="button" class={className} onClick={onClick}>
         {name}
       </button>
     );
@@ -75,11 +75,9 @@ export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { 
         </nav>
       )}
       <div class="buttons">
-        {view.canUndo && button('Undo', () => dispatch({ kind: 'undo' }))}
-        <div class="slot">
-          {view.canStopWaiting && button('Stop waiting', stopWaiting)}
-          {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
-        </div>
+        {view.canUndo && button(view.undoLabel, () => dispatch({ kind: 'undo' }), 'writes')}
+        {view.canStopWaiting && button('Stop waiting', stopWaiting)}
+        {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
       </div>
     </div>
   );

@@ -47,10 +47,13 @@ export function ValueField(props: ValueProps) {
     value.text.endsWith(' ') && 'The value ends in a space.',
     !!form.base?.flags && `Flags ${form.base.flags} say that a client library has encoded this value.`,
   ];
-  const warning =
-    (refusal && `The file was not inserted. ${refusal}`) ||
-    error ||
-    (form.isPaused && 'A newer value is stored. It appears when you leave this field.');
+  const warning = [
+    refusal && `The file was not inserted. ${refusal}`,
+    error,
+    form.isPaused && 'A newer value is stored. It appears when you leave this field.',
+  ]
+    .filter(Boolean)
+    .join(' ');
   return (
     <>
       <div class="value">

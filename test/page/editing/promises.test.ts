@@ -63,7 +63,7 @@ const SURROUNDINGS = {
     for (const response of latePolls.splice(0)) user.receivePoll(response);
   },
   messageArrives: ({ user }) => user.advance(),
-  messageIsLost: ({ scene }) => scene.lose(),
+  messageIsLost: ({ user }) => user.giveUp(),
 } satisfies Record<string, (run: Run) => unknown>;
 
 const ACTIONS = {

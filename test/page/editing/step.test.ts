@@ -148,3 +148,32 @@ it.each([{ ttl: '' }, { ttl: '0' }, { ttl: '1.5' }, { flags: '-1' }, { flags: '4
     expect(await run({ kind: 'save' })).toContain('must be a whole number');
   },
 );
+
+it.each([
+  [{ value: { text: '0', notation: 'lf' } }, true],
+  [{ value: { text: '0', notation: 'lf' }, ttl: '60', flags: '2' }, true],
+  [{ ttl: '60' }, true],
+  [{ value: { text: '0', notation: 'lf' } }, false],
+  [{ ttl: '60' }, false],
+] as const)('tells an abandoned save of %j from a conflict (applied: %s)', async (draft, isApplied) => {
+  const { scene, run } = await open();
+  scene.dispatch({ kind: 'edit', draft });
+  scene.dispatch({ kind: 'save' });
+  await scene.execute();
+  scene.deliver();
+  if (isApplied) await scene.execute();
+  else await scene.writeAsOther({ op: 'set', value: 'theirs', ttl: 500 });
+  scene.lose();
+  scene.wait(20);
+  expect(await run(await scene.poll())).toContain(isApplied ? 'now has the edit' : 'The outcome is unknown');
+  const { conflict, isEdited } = scene.screen.form;
+  expect({ hasConflict: conflict !== null, isEdited }).toEqual({ hasConflict: !isApplied, isEdited: !isApplied });
+});
+
+it('recreates an unedited item that another client has deleted', async () => {
+  const { scene, run } = await open();
+  await scene.writeAsOther({ op: 'delete' });
+  await run(await scene.poll());
+  await run({ kind: 'save', accepted: scene.screen.form.conflict });
+  expect(scene.stored()?.value).toBe('100');
+});

@@ -38,6 +38,8 @@ export class User {
   #seen: string | undefined;
   #order: Order | undefined;
   #undoable: Order | undefined;
+  /** The last save that the page gave up on. */
+  #unconfirmed: Order | undefined;
   #lastSeenTtl: number | null = null;
 
   constructor(scene: Scene) {
@@ -82,9 +84,23 @@ export class User {
   }
 
   receivePoll(response: Event): void {
-    const { isFocused, value } = this.#scene.screen.form;
+    const { isFocused, value, unconfirmed } = this.#scene.screen.form;
     this.#scene.dispatch(response);
+    const { form } = this.#scene.screen;
+    if (unconfirmed && !form.unconfirmed && this.#unconfirmed) {
+      const { edits } = this.#unconfirmed;
+      if (edits.value !== undefined) expect(form.stored?.value, 'a recognized edit is stored').toBe(edits.value);
+      this.#forgetSaved(edits);
+    }
     if (isFocused) expect(this.#scene.screen.form.value.text, 'focused text stays').toBe(value.text);
+  }
+
+  /** Loses the write's message, so that the page gives up. */
+  giveUp(): void {
+    const { isBusy } = this.#scene.screen;
+    this.#scene.lose();
+    const isUnknown = isBusy && this.#scene.screen.says.startsWith('The outcome is unknown');
+    if (isUnknown && this.#order?.kind === 'save') this.#unconfirmed = this.#order;
   }
 
   /** Moves the write on by one message. */
@@ -167,7 +183,10 @@ export class User {
     if (kind === 'break' || kind === 'undo') return;
     if (!canUndo) expect(says).toContain('raftkv undo');
     this.#undoable = order;
-    if (kind !== 'save') return;
+    if (kind === 'save') this.#forgetSaved(edits);
+  }
+
+  #forgetSaved(edits: Edits): void {
     this.#seen = edits.value ?? this.#seen;
     for (const field of FIELDS) if (this.#edits[field] === edits[field]) this.#edits[field] = undefined;
   }
