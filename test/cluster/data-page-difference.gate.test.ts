@@ -7,7 +7,7 @@ const FAILURE = 'The difference could not be shown because of an error in this p
 
 /** The parts of the browser that can be made to throw, each of which one stage of the difference view needs. */
 const FAULTS = {
-  comparing: `window.Int32Array = new Proxy(Int32Array, { construct: (Type, args) => (fault(), new Type(...args)) })`,
+  comparing: `before(Math, 'sqrt', fault)`,
   mounting: `before(Element.prototype, 'attachShadow', fault)`,
   'starting a plugin': `beforeClass('cm-gutters', fault)`,
   drawing: `beforeClass('cm-deletedChunk', fault)`,
