@@ -74,7 +74,7 @@ it('raftkv cli runs the lines of its input, and continues after an error', async
   shell.child.stdin?.end('set line "first one"\nget line\nbogus\n\nincr lines 5\n');
   const result = await shell.catch((error) => error);
   expect(result).toMatchObject({
-    code: 1,
+    code: 2,
     stdout: 'stored\nfirst one\n5\n',
     stderr: expect.stringContaining('"bogus"'),
   });

@@ -101,7 +101,7 @@ export function refusedError(line: string, message = describeReply(line)): Raftk
     return failureError('REQUEST_REFUSED', { message, reason: 'TOO_LARGE', remedy: TRANSACTION_LIMITS_REMEDY });
   if (line.endsWith(UPGRADE_UNFINISHED)) return new RaftkvError('REQUEST_REFUSED', message, UPGRADE_REMEDY);
   const text = line.replace('SERVER_ERROR ', '');
-  const remedy = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
+  const remedy = 'Raise the quota in the permissionsFile, or delete items under the prefix.';
   return text.startsWith(texts.QUOTA_EXCEEDED_PREFIX)
     ? new RaftkvError('QUOTA_EXCEEDED', text, remedy)
     : failureError('REQUEST_REFUSED', { message, reason: reasonOfReply(line) ?? REFUSAL_REASONS.get(line) });

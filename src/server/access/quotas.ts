@@ -12,7 +12,7 @@ import type { Permissions } from './grants.ts';
 /** About a millisecond of work. A smaller store is counted in one step, so its quotas apply immediately. */
 const ITEMS_PER_COUNTING_STEP = 4096;
 
-export const QUOTA_REMEDY = 'Delete items under the prefix, or raise its quota in the permissionsFile.';
+export const QUOTA_REMEDY = 'Raise the quota in the permissionsFile, or delete items under the prefix.';
 
 export class Quota extends PrefixSize {
   bytesMax = 0;
