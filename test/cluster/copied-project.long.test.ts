@@ -28,7 +28,10 @@ const LAUNCHERS = {
 
 const run = (project: string, line: string) =>
   runCommandInProcess([...line.split(' '), '--config', join(project, 'cluster.json')]);
-const failure = (code: string) => ({ code: 1, stderr: expect.stringContaining(`(${code})`) });
+const failure = (line: string, code: string) => ({
+  code: line.startsWith('cli ') ? 65 : 1,
+  stderr: expect.stringContaining(`(${code})`),
+});
 
 /** Creates a project with one node, and a copy of it. Neither has data. */
 async function createProjects({ tls = false, host = '127.0.0.1' } = {}) {
@@ -70,7 +73,7 @@ describe('a command in a copy of a project', () => {
       const { original, copy } = await createProjects({ tls: true });
       await start(original, launcher);
       for (const line of ['status', 'cli delete a --prefix --yes'])
-        expect(await run(copy, line)).toMatchObject(failure('WRONG_CLUSTER'));
+        expect(await run(copy, line)).toMatchObject(failure(line, 'WRONG_CLUSTER'));
     },
   );
 
@@ -102,7 +105,7 @@ describe('a command in a copy of a project', () => {
     await start(original, 'node');
     const lines = ['status', 'member list', 'check', 'usage', 'usage --seconds 1', 'changes', 'slowlog', 'top --once'];
     for (const line of [...lines, 'cli get a', 'cli keys', `export ${copy}/out`, `snapshot save ${copy}/out`])
-      expect.soft(await run(copy, line), line).toMatchObject(failure('TLS_REFUSED'));
+      expect.soft(await run(copy, line), line).toMatchObject(failure(line, 'TLS_REFUSED'));
   });
 });
 
