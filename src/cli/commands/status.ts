@@ -6,6 +6,7 @@ import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { Resource } from '../../server/feed/capacity.ts';
+import { describeNode, explainNotReady, membershipIn, reportedRoleOf } from '../../server/feed/phase.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
@@ -233,10 +234,19 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
       `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see docs/guides/troubleshooting.md, "Cluster id mismatch"`,
     ];
   }
-  const reported = replica === null ? [] : [replica.healthProblem, ...replica.warnings].filter((text) => text !== '');
+  const explain = (text: string) => explainNotReady(id, newest === null ? 'unknown' : membershipIn(id, newest), text);
+  const reported =
+    replica === null ? [] : [explain(replica.healthProblem), ...replica.warnings].filter((text) => text !== '');
   const isRecovering = replica?.lifecycle === 'recovering';
   const appliedIndex = replica?.appliedIndex ?? null;
-  const report = { id, reason: ready ? '' : reason, reported, isRecovering, appliedIndex, certificateExpiryMs };
+  const report = {
+    id,
+    reason: ready ? '' : explain(reason),
+    reported,
+    isRecovering,
+    appliedIndex,
+    certificateExpiryMs,
+  };
   return [...reported, ...findNodeProblems(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
 }
 
@@ -266,11 +276,11 @@ const TABLE_HEADER = [
   'build',
   'state',
 ];
-const UNKNOWN_CELLS = ['-', '-', '-', '-', '-', '-', '-'];
+const UNKNOWN_CELLS = ['-', '-', '-', '-', '-', '-'];
 
 function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | null): string {
   const { cluster, clusterId, reports, leader, voters, refusesWrites, level, upgrade } = overview;
-  const rows = reports.map((report) => nodeTableRow(report, overview.members));
+  const rows = reports.map((report) => nodeTableRow(report, overview));
   const rejected = overview.refusesConnections ? 'new clients' : refusesWrites ? 'writes' : '';
   const lines = [
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
@@ -288,18 +298,21 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
   return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n${advice}`;
 }
 
-function nodeTableRow({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {
-  const own = [String(node.id), hostAndPort(node.host, node.clientPort)];
-  if (response === null) {
-    const isNotMember = members !== null && !members.includes(node.id);
-    return [...own, ...UNKNOWN_CELLS, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure.message}`];
-  }
-  const state = response.ready ? 'ready' : `not ready: ${response.reason}`;
+function nodeTableRow({ node, response, failure }: NodeReport, { voters, members }: ClusterOverview): string[] {
+  const membership = members === null ? 'unknown' : membershipIn(node.id, { voters, learners: members });
+  const description = describeNode({
+    membership,
+    isReachable: response !== null,
+    role: response?.replica ? reportedRoleOf(response.replica) : null,
+  });
+  const own = [String(node.id), hostAndPort(node.host, node.clientPort), description.label];
+  if (response === null) return [...own, ...UNKNOWN_CELLS, '-', `unreachable: ${failure.message}`];
+  const reason = explainNotReady(node.id, membership, response.reason);
+  const state = response.ready ? 'ready' : `not ready: ${reason}`;
   const { replica, version, build = version } = response;
   if (replica === null) return [...own, ...UNKNOWN_CELLS, build, state];
   return [
     ...own,
-    displayedRoleOf(replica),
     String(replica.term),
     replica.leader === 0 ? '-' : String(replica.leader),
     String(replica.commitIndex),
@@ -309,12 +322,6 @@ function nodeTableRow({ node, response, failure }: NodeReport, members: readonly
     build,
     state,
   ];
-}
-
-/** Shows a non-voting node's lifecycle or learner status, which is more informative than its Raft role of follower. */
-function displayedRoleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
-  if (lifecycle !== 'normal') return lifecycle;
-  return learners.includes(nodeId) ? 'learner' : role;
 }
 
 /** A node that needs longer to catch up is a health problem: writes would stall if the quorum came to depend on it. */

@@ -1,4 +1,5 @@
 import { countText, nodesText } from '../../base/format.ts';
+import { describeNodeInView, isConnecting, lacksData, membershipIn } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
 
@@ -13,22 +14,47 @@ export interface Headline {
 }
 
 export function buildHeadline(view: ClusterView): Headline {
-  const own = view.nodes.find(({ id }) => id === view.seenBy);
-  if (own?.sample === null || view.voters.length === 0) {
-    const detail = 'The cluster will appear here once the node has joined it.';
-    return { title: `Node ${view.seenBy} is starting.`, detail, tone: 'degraded' };
-  }
+  const ownHeadline = describeWatchedNode(view);
+  if (ownHeadline !== null) return ownHeadline;
   const serving = view.voters.filter((id) => isServing(findNode(view, id)));
   // A node that is catching up to become a voter counts toward the total, but not yet as serving.
   const all = new Set([...view.voters, ...view.joining]).size;
   const leader = findLeader(view);
-  if (leader === null) return leaderlessHeadline(view);
+  const lostMajority = describeLostMajority(view);
+  if (leader === null || lostMajority !== '') {
+    // A leader that has lost its majority takes a moment to notice.
+    const title = leader === null ? 'There is no leader.' : `Node ${leader.id} has lost its majority.`;
+    const detail = lostMajority || 'An election is in progress. Requests are waiting for a new leader.';
+    return { title, detail, tone: 'down' };
+  }
   const failuresTolerated = serving.length - quorumSizeOf(view);
   const title = `Node ${leader.id} is the leader.`;
   const detail = describeFaultTolerance(serving.length, all, failuresTolerated);
   const rejections = describeRejections(view);
   if (rejections !== '') return { title: rejections, detail: `${title} ${detail}`, tone: 'down' };
   return { title, detail, tone: serving.length === all ? 'healthy' : 'degraded' };
+}
+
+/** Whether the cluster has no leader, as opposed to the watched node being unable to tell. */
+export const isLeaderless = (view: ClusterView): boolean =>
+  findLeader(view) === null && describeWatchedNode(view) === null;
+
+/** Returns a headline about the watched node if it cannot speak for the cluster, and otherwise null. */
+function describeWatchedNode(view: ClusterView): Headline | null {
+  const own = findNode(view, view.seenBy);
+  if (own === undefined) return null;
+  const headline = (state: string, detail: string): Headline => ({
+    title: `Node ${own.id} ${state}.`,
+    detail,
+    tone: 'degraded',
+  });
+  const { phase } = describeNodeInView(own, view);
+  if (phase === 'outside') return headline('is not a member', 'To see the cluster, open this page on a member.');
+  const membership = membershipIn(own.id, view);
+  if (phase === 'learning' && membership !== 'learner' && lacksData(own.sample?.role))
+    return headline('is a learner', 'The cluster will appear here once the node has received the data.');
+  if (membership !== 'unknown' && !isConnecting(own.sample)) return null;
+  return headline('is starting', 'The cluster will appear here once the node has joined it.');
 }
 
 function describeRejections({ nodes }: ClusterView): string {
@@ -44,32 +70,26 @@ const isServing = (node: NodeView | undefined): boolean => node?.reachable === t
 
 const quorumSizeOf = ({ voters }: ClusterView): number => Math.floor(voters.length / 2) + 1;
 
-function leaderlessHeadline(view: ClusterView): Headline {
+/** Explains why no majority of the voters can take part, or returns an empty string if one can. */
+function describeLostMajority(view: ClusterView): string {
   const majority = quorumSizeOf(view);
-  const title = 'There is no leader.';
   const unreachable = view.voters.filter((id) => !findNode(view, id)?.reachable);
-  const wiped = view.voters.filter((id) => !unreachable.includes(id) && hasLostData(findNode(view, id)));
-  if (view.voters.length - unreachable.length - wiped.length >= majority) {
-    return { title, detail: 'An election is in progress. Requests are waiting for a new leader.', tone: 'down' };
-  }
+  const wiped = view.voters.filter((id) => !unreachable.includes(id) && lacksData(findNode(view, id)?.sample?.role));
+  if (view.voters.length - unreachable.length - wiped.length >= majority) return '';
   const reasons = [
     ...(unreachable.length === 0 ? [] : [`${nodesText(unreachable)} cannot be reached`]),
     ...(wiped.length === 0 ? [] : [`${nodesText(wiped)} lost ${wiped.length === 1 ? 'its' : 'their'} data`]),
   ];
-  const remedy =
-    unreachable.length === 0
-      ? ''
-      : ` Start the nodes that are down${wiped.length === 0 ? '; nothing is lost if their disks are intact' : ''}.`;
-  const election = `An election needs ${majority} of ${view.voters.length} nodes`;
-  return { title, detail: `${election}, but ${reasons.join(', and ')}.${remedy}`, tone: 'down' };
+  // An unreachable node may be running, but paused or cut off.
+  const disks = wiped.length === 0 ? '; nothing is lost if their disks are intact' : '';
+  const remedy = unreachable.length === 0 ? '' : ` Check their processes and the network${disks}.`;
+  return `A majority is ${majority} of ${view.voters.length} nodes, but ${reasons.join(', and ')}.${remedy}`;
 }
-
-const hasLostData = (node: NodeView | undefined): boolean =>
-  node?.sample?.role === 'uninitialized' || node?.sample?.role === 'recovering';
 
 function describeFaultTolerance(serving: number, all: number, failuresTolerated: number): string {
   if (all === 1) return 'It is the only node, so its data is on one disk.';
   const who = serving === all ? `All ${countText(all)} nodes are serving.` : `${serving} of ${all} nodes are serving.`;
-  if (failuresTolerated <= 0) return `${who} The cluster is available, but cannot tolerate another failure.`;
+  if (failuresTolerated < 0) return `${who} The others are not ready yet.`;
+  if (failuresTolerated === 0) return `${who} The cluster is available, but cannot tolerate another failure.`;
   return `${who} The cluster can tolerate ${failuresTolerated === 1 ? '1 failure' : `${failuresTolerated} failures`}.`;
 }

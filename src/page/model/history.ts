@@ -1,4 +1,5 @@
 import { counterDelta, counterDeltas } from '../../server/feed/counts.ts';
+import { describeNodeInView } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { quantileMs, sumHistograms } from './histogram.ts';
 
@@ -90,8 +91,14 @@ export function recordView(history: History, view: ClusterView): History {
   return { points: [...earlier, buildPoint(view, current, history.baselines, earlier)], baselines: current };
 }
 
-const unreachableIds = ({ nodes }: ClusterView): number[] =>
-  nodes.filter(({ reachable }) => !reachable).map(({ id }) => id);
+const unreachableIds = (view: ClusterView): number[] =>
+  view.nodes.filter((node) => describeNodeInView(node, view).phase === 'down').map(({ id }) => id);
+
+/** No view shows the watched node as down, because it sends none in that state. Its uptime reveals the outage. */
+function hasRestarted({ seenBy, nodes }: ClusterView, baselines: History['baselines']): boolean {
+  const before = baselines.get(seenBy)?.sample.uptimeSeconds ?? 0;
+  return (nodes.find(({ id }) => id === seenBy)?.sample?.uptimeSeconds ?? 0) < before;
+}
 
 /** Adds unreachable nodes to the last point, so that an outage shorter than the point interval is still recorded. */
 function addUnreachableToLastPoint(history: History, last: HistoryPoint, away: readonly number[]): History {
@@ -150,7 +157,7 @@ function buildPoint(
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
     writeMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ writes }) => writes))),
     lagEntries: maxFollowerLag(view),
-    away: unreachableIds(view),
+    away: [...(hasRestarted(view, before) ? [view.seenBy] : []), ...unreachableIds(view)],
     isBackfilled: false,
     durations,
   };

@@ -19,6 +19,7 @@ export interface Incident {
 
 type Election = NodeSample['elections'][number];
 type TraceStep = NodeSample['electionSteps'][number]['steps'][number];
+type Cause = TraceStep & { readonly atMs: number };
 /** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
 type IncidentReport = NodeSample['incidents'][number] & { readonly by: number };
 
@@ -26,7 +27,7 @@ export interface IncidentReports {
   /** Keyed by the event, which several nodes may report. */
   readonly reports: ReadonlyMap<string, IncidentReport>;
   /** By term, the step that started its election. */
-  readonly causes: ReadonlyMap<number, TraceStep>;
+  readonly causes: ReadonlyMap<number, Cause>;
   /** The terms whose election a node has reported taking part in. */
   readonly tracedTerms: ReadonlySet<number>;
 }
@@ -35,6 +36,13 @@ export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map
 
 /** Why an election started. If the nodes disagree, the earliest cause in this list is shown. */
 const ELECTION_CAUSES_BY_PRIORITY: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
+
+function isBetterCause(cause: Cause, known: Cause): boolean {
+  const kinds = [cause.what, known.what];
+  // A leader may resign because its followers froze, or after it froze itself. The later event is only a consequence.
+  if (kinds.includes('resigned') && !kinds.includes('invited')) return cause.atMs <= known.atMs;
+  return ELECTION_CAUSES_BY_PRIORITY.indexOf(cause.what) <= ELECTION_CAUSES_BY_PRIORITY.indexOf(known.what);
+}
 
 /** Adds the reports in `view`, and drops those from before `sinceMs` and the elections before `oldestTerm`. */
 export function recordIncidents(
@@ -56,15 +64,12 @@ export function recordIncidents(
       if (earlier === undefined || (earlier.by !== id && atMs < earlier.atMs))
         reports.set(key, { ...incident, by: id, atMs });
     }
-    for (const { term, leader, steps } of sample?.electionSteps ?? []) {
+    for (const { atMs, term, leader, steps } of sample?.electionSteps ?? []) {
       if (leader !== null) tracedTerms.add(term);
       const [first] = steps;
       if (leader === null || first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) continue;
-      if (
-        ELECTION_CAUSES_BY_PRIORITY.indexOf(first.what) <=
-        ELECTION_CAUSES_BY_PRIORITY.indexOf((causes.get(term) ?? first).what)
-      )
-        causes.set(term, first);
+      const cause = { ...first, atMs };
+      if (isBetterCause(cause, causes.get(term) ?? cause)) causes.set(term, cause);
     }
   }
   return {

@@ -7,6 +7,7 @@ import {
   percentText,
   UNKNOWN_PLACEHOLDER,
 } from '../../base/format.ts';
+import { describeNodeInView } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
 
@@ -121,24 +122,17 @@ export function highestCommitIndex({ nodes }: ClusterView): number {
 }
 
 export function buildNodeCells(node: NodeView, view: ClusterView): readonly Cell[] {
-  const { sample } = node;
+  // The last sample of a removed node would look current.
+  const sample = !node.reachable && describeNodeInView(node, view).phase === 'outside' ? null : node.sample;
   return COLUMNS.map((column) => (sample === null ? UNKNOWN_CELL : column.cell(sample, node, view)));
 }
 
-const ROLE_LABELS: Record<NodeSample['role'], string> = {
-  leader: 'leader',
-  follower: 'follower',
-  preCandidate: 'pre-candidate',
-  candidate: 'candidate',
-  learner: 'learner',
-  recovering: 'recovering',
-  uninitialized: 'waiting to join',
-};
-
-export function roleText({ reachable, silentMs, sample }: NodeView): string {
+export function roleText(node: NodeView, view: ClusterView): string {
+  const { phase, label } = describeNodeInView(node, view);
+  const { reachable, silentMs, sample } = node;
   // Without a sample, the silence counts only from when the page was opened.
-  if (!reachable) return sample === null ? 'unreachable' : `silent for ${durationText(silentMs / 1000)}`;
-  return sample === null ? 'starting' : `${ROLE_LABELS[sample.role]}${sample.slowness ? ', slow' : ''}`;
+  if (phase === 'down' && sample !== null) return `${label} for ${durationText(silentMs / 1000)}`;
+  return reachable && sample?.slowness ? `${label}, slow` : label;
 }
 
 function clampedRatio(part: number, whole: number): number | null {

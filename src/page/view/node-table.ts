@@ -46,7 +46,7 @@ function createRow(): Row {
       head.title = node.addresses.client === '' ? '' : `clients: ${node.addresses.client}`;
       head.toggleAttribute('data-attention', Boolean(node.sample?.slowness));
       setText(name, `Node ${node.id}`);
-      setText(role, roleText(node));
+      setText(role, roleText(node, view));
       buildNodeCells(node, view).forEach((cell, i) => {
         cells[i]?.show(cell);
       });

@@ -2,14 +2,8 @@ import type uPlot from 'uplot';
 import { timeText } from '../../base/format.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
-import {
-  EMPTY_HISTORY,
-  findLeader,
-  HISTORY_WINDOW_MS,
-  type History,
-  type HistoryPoint,
-  recordView,
-} from '../model/history.ts';
+import { isLeaderless } from '../model/headline.ts';
+import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
 import {
   type Incident,
   listFreezes,
@@ -104,7 +98,7 @@ export function createTimeline() {
     /** Records a view. Call for every view, even while the page is hidden. */
     record(view: ClusterView) {
       nowMs = view.atMs;
-      leaderlessSinceMs = findLeader(view) === null ? (leaderlessSinceMs ?? nowMs) : null;
+      leaderlessSinceMs = isLeaderless(view) ? (leaderlessSinceMs ?? nowMs) : null;
       history = recordView(history, view);
       const updatedPasts = recordNodeHistories(pasts, view);
       if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);

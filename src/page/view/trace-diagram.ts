@@ -1,6 +1,6 @@
 import { millisecondsText, timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
-import { findLeader } from '../model/history.ts';
+import { isLeaderless } from '../model/headline.ts';
 import { buildMessageTrace, type FollowerRoundTrip, type MessageTrace } from '../model/message-trace.ts';
 import { createSvg, requireElement, setText } from './elements.ts';
 import {
@@ -40,7 +40,7 @@ export function createTraceDiagram(): (view: ClusterView) => void {
 
   return (view) => {
     const trace = buildMessageTrace(view);
-    const outage = findLeader(view) === null ? NO_LEADER : '';
+    const outage = isLeaderless(view) ? NO_LEADER : '';
     setText(
       requireElement('journey-outage'),
       shown && outage ? `${outage} The diagram is from before the outage.` : outage,

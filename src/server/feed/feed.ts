@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
-import { members } from '../../raft/state/configuration.ts';
-import type { NodeId } from '../../raft/state/types.ts';
+import { isMember, members } from '../../raft/state/configuration.ts';
+import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import { MetricsHistoryRecorder } from './metrics-history.ts';
@@ -74,7 +74,7 @@ export class ClusterFeed implements SampleHandler {
   #hasChanged = false;
   #cancelTimer: () => void = () => {};
   #elections: NodeSample['elections'] = [];
-  /** Nodes that have been voters at any time since this node started. */
+  /** Members that have been voters at any time since this node started. */
   readonly #knownVoters = new Set<NodeId>();
   readonly #historyRecorder = new MetricsHistoryRecorder();
   #cancelHistoryTimer: () => void = () => {};
@@ -161,8 +161,7 @@ export class ClusterFeed implements SampleHandler {
   }
 
   onClusterChange(leader: NodeId, term: number): void {
-    // Record the voters now: a node that loses its data disconnects first and is demoted shortly afterward.
-    for (const id of this.#monitor?.configuration.voters ?? []) this.#knownVoters.add(id);
+    if (this.#monitor !== null) this.#recordVoters(this.#monitor.configuration);
     const last = this.#elections.at(-1);
     const knownLeader = leader === 0 ? null : leader;
     if (knownLeader !== (last?.leader ?? null) || (knownLeader !== null && term !== last?.term)) {
@@ -173,6 +172,14 @@ export class ClusterFeed implements SampleHandler {
     if (this.#elections.length > 0)
       this.#historyRecorder.onConnectivityChanged(this.#peerConnectivity(), this.#options.clock.monotonicMs());
     if (this.#watchers.size > 0) this.#scheduleViewAfterChange();
+  }
+
+  /** A node that loses its data disconnects first and is demoted shortly afterward, so it is still a voter here. */
+  #recordVoters(configuration: Configuration): void {
+    const { voters, votersOutgoing } = configuration;
+    // A node that is only being promoted has not been a voter yet.
+    for (const id of votersOutgoing.length > 0 ? votersOutgoing : voters) this.#knownVoters.add(id);
+    for (const id of this.#knownVoters) if (!isMember(configuration, id)) this.#knownVoters.delete(id);
   }
 
   #scheduleViewAfterChange(): void {

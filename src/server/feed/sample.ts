@@ -1,6 +1,7 @@
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, ReplicaStatus } from '../../replica/replica.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
+import { reportedRoleOf } from './phase.ts';
 import type { NodeMetricsReading } from './reading.ts';
 import type { NodeSample } from './types.ts';
 
@@ -42,16 +43,17 @@ function describeReplica(status: ReplicaStatus) {
   const { firstLogIndex, lastLogIndex, commitIndex, appliedIndex, logBytes } = status;
   const { snapshotIndex, snapshotBytes, snapshotting, items, storeBytes, pendingWrites, pendingReads } = status;
   return {
-    ...{ role: roleOf(status), term, leader: leader === 0 ? null : leader, healthProblem, warnings: [...warnings] },
+    ...{
+      role: reportedRoleOf(status),
+      term,
+      leader: leader === 0 ? null : leader,
+      healthProblem,
+      warnings: [...warnings],
+    },
     ...{ peersConnected: [...peersConnected], peersMissing: [...peersMissing], level, nextLevel },
     ...{ firstLogIndex, lastLogIndex, commitIndex, appliedIndex, logBytes },
     ...{ snapshotIndex, snapshotBytes, snapshotting, items, storeBytes, pendingWrites, pendingReads },
   };
-}
-
-function roleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): NodeSample['role'] {
-  if (lifecycle !== 'normal') return lifecycle;
-  return learners.includes(nodeId) ? 'learner' : role;
 }
 
 function countOperations(counters: Counters): NodeSample['operations'] {

@@ -2,6 +2,15 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import type { Configuration, NodeAddress, NodeId } from '../../raft/state/types.ts';
 import { describePendingMemberChange } from '../../replica/health/health.ts';
+import {
+  adviseAdding,
+  describeNodeInView,
+  explainNotReady,
+  lacksData,
+  type Membership,
+  membershipInView,
+  type NodeDescription,
+} from './phase.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
 import { describeUpgrade } from './upgrade.ts';
@@ -9,7 +18,7 @@ import { describeUpgrade } from './upgrade.ts';
 /** Combines the samples from all nodes into a `ClusterView`, including the cluster's health problems. */
 
 /** A connected node that has not responded for this long has missed two sample requests and counts as unreachable. */
-const UNREACHABLE_AFTER_MS = 2500;
+const UNREACHABLE_AFTER_MS = 1500;
 
 /**
  * A node reconnects to its peers when it joins a cluster. A wiped node that is disconnected for less than this still
@@ -54,31 +63,47 @@ export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<ViewInp
 
 type NodeListFields = 'nodeId' | 'configuration' | 'listedNodes';
 
+type DescribedNode = NodeView & NodeDescription & { readonly membership: Membership };
+
 export function buildClusterView(inputs: ViewInputs): ClusterView {
   const { cluster, nodeId, atMs, own, configuration } = inputs;
-  const memberIds = configuration === null ? [] : members(configuration);
-  const nodes = listNodeIds(inputs).map((id) => describeNode(id, inputs));
-  const healing = findHealingNodes(nodes, inputs);
-  // Until this node has recovered its log, it has no peer connections and cannot assess the other nodes.
-  const isHealthChecked = ({ id }: NodeView) => (own === null ? id === nodeId : !healing.includes(id));
-  const isMember = ({ id }: NodeView) => memberIds.length === 0 || memberIds.includes(id);
-  const healthChecked = nodes.filter((node) => isMember(node) && isHealthChecked(node));
+  const { voters = [], learners = [], removed = [] } = configuration ?? {};
+  const nodes = listNodeIds(inputs).map((id) => buildNodeView(id, inputs));
+  const view = { seenBy: nodeId, voters, learners, nodes };
+  const described = nodes.map((node) => ({
+    ...node,
+    ...describeNodeInView(node, view),
+    membership: membershipInView(node.id, view),
+  }));
+  const inside = described.filter(({ phase }) => phase !== 'outside' && phase !== 'unknown');
+  const healing = findHealingNodes(inside, inputs);
+  // The membership change already explains why a healing node or a new learner is not ready.
+  const isExplained = ({ id, phase, sample }: DescribedNode) =>
+    healing.includes(id) || (phase === 'learning' && lacksData(sample?.role) && Boolean(own?.leader));
+  const healthChecked = inside.filter((node) => !isExplained(node));
+  const waiting = described.filter(({ id, phase }) => phase === 'outside' && !removed.includes(id));
+  const isOutside = described.some(({ id, phase }) => id === nodeId && phase === 'outside');
+  // A node that is leaving, or is still replaying earlier membership changes, cannot tell who is waiting.
+  const canAdvise = ({ id }: NodeView) => (lacksData(own?.role) ? id === nodeId : !isOutside);
   return {
     cluster,
     clusterId: configuration?.clusterId ?? '',
     atMs,
     seenBy: nodeId,
-    voters: configuration?.voters ?? [],
-    learners: configuration?.learners ?? [],
+    voters,
+    learners,
     joining: joiningNodeIds(configuration),
     leader: own?.leader ?? null,
     term: own?.term ?? 0,
-    memberChange: configuration === null ? '' : describeMemberChange(configuration, healing),
+    memberChange: configuration === null || isOutside ? '' : describeMemberChange(configuration, healing),
     upgrade: describeUpgrade(
       nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
     ),
     healthProblems: distinctNonEmpty(collectHealthProblems(healthChecked, inputs)),
-    warnings: distinctNonEmpty(nodes.flatMap(({ sample }) => sample?.warnings ?? [])),
+    warnings: distinctNonEmpty([
+      ...inside.flatMap(({ sample }) => sample?.warnings ?? []),
+      ...waiting.filter(canAdvise).map(({ id }) => `node ${id} is not a member of the cluster; ${adviseAdding(id)}`),
+    ]),
     nodes,
   };
 }
@@ -101,11 +126,12 @@ function joiningNodeIds(configuration: Configuration | null): NodeId[] {
  */
 function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadVote }: ViewInputs): NodeId[] {
   if (configuration === null || !own?.leader) return [];
-  const hasNoData = ({ sample }: NodeView) => sample?.role === 'uninitialized' || sample?.role === 'recovering';
+  const hasNoData = ({ sample }: NodeView) => lacksData(sample?.role);
   const { voters } = configuration;
   const intactVoters = nodes.filter((node) => voters.includes(node.id) && node.reachable && !hasNoData(node));
   if (intactVoters.length * 2 <= voters.length) return [];
-  const inTransition = [...joiningNodeIds(configuration), ...changingVoters(configuration)];
+  const isStaying = (id: NodeId) => voters.includes(id) || configuration.learnersNext.includes(id);
+  const inTransition = [...joiningNodeIds(configuration), ...changingVoters(configuration).filter(isStaying)];
   return nodes
     .filter((node) => node.reachable || node.silentMs < RECONNECT_GRACE_MS)
     .filter((node) => hadVote(node.id) && (hasNoData(node) || inTransition.includes(node.id)))
@@ -125,7 +151,7 @@ function describeMemberChange(configuration: Configuration, healing: readonly No
   return [...texts, ...(isOnlyHealing ? [] : [describePendingMemberChange(configuration)])].join('; ');
 }
 
-function describeNode(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: ViewInputs): NodeView {
+function buildNodeView(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: ViewInputs): NodeView {
   const logged = configuration === null ? null : findMemberDetail(configuration, id)?.address;
   const addresses = addressesOf(listedNodes.find((node) => node.id === id) ?? logged ?? null);
   if (id === nodeId) return { id, addresses, reachable: true, silentMs: 0, sample: own };
@@ -143,14 +169,15 @@ function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
   };
 }
 
-/** Returns the health problems of `nodes`, which are the members, or all nodes if the membership is unknown. */
-function collectHealthProblems(nodes: readonly NodeView[], inputs: ViewInputs): string[] {
-  const responding = nodes.flatMap(({ id, reachable, sample }) =>
-    reachable && sample !== null ? [{ id, ...sample }] : [],
-  );
+function collectHealthProblems(nodes: readonly DescribedNode[], inputs: ViewInputs): string[] {
+  const responding = nodes.flatMap((node) => {
+    const { id, reachable, sample } = node;
+    if (!reachable || sample === null) return [];
+    return [{ id, ...sample, healthProblem: explainNotReady(id, node.membership, sample.healthProblem) }];
+  });
   const commitIndex = Math.max(0, ...responding.map((sample) => sample.commitIndex));
   // Uninitialized and recovering nodes do not know the members yet, so they do not report their peer connections.
-  const settled = responding.filter(({ role }) => role !== 'uninitialized' && role !== 'recovering');
+  const settled = responding.filter(({ role }) => !lacksData(role));
   const { own } = inputs;
   const isStoreFull = responding.some(({ full }) => full?.includes('store'));
   return [
@@ -161,7 +188,8 @@ function collectHealthProblems(nodes: readonly NodeView[], inputs: ViewInputs): 
   ];
 }
 
-function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: number, inputs: ViewInputs): string[] {
+function collectNodeProblems(node: DescribedNode, commitIndex: number, inputs: ViewInputs): string[] {
+  const { id, reachable, sample } = node;
   const { nodeId, atMs, ownReason, peerOf } = inputs;
   if (!reachable) {
     const { problem } = peerOf(id);
@@ -169,8 +197,8 @@ function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: n
   }
   const report = {
     id,
-    reason: id === nodeId ? ownReason : (sample?.reason ?? ''),
-    reported: sample === null ? [] : [sample.healthProblem, ...sample.warnings],
+    reason: explainNotReady(id, node.membership, id === nodeId ? ownReason : (sample?.reason ?? '')),
+    reported: sample === null ? [] : [explainNotReady(id, node.membership, sample.healthProblem), ...sample.warnings],
     isRecovering: sample?.role === 'recovering',
     appliedIndex: sample?.appliedIndex ?? null,
     certificateExpiryMs: sample?.certificateExpiryMs ?? null,

@@ -220,13 +220,23 @@ describe('raftkv status', () => {
     const alone = { voters: [2], learners: [1] };
     const second = await status([replicaAnswer(1, alone), replicaAnswer(2, alone), null]);
     expect(second.code).toBe(0);
-    expect(second.output).toContain('not a member, and unreachable: connection refused');
+    expect(second.output).toMatch(/^3 .* not a member .* unreachable: connection refused/m);
     expect(second.output).toContain('Health problem: node 3 is in cluster.json, but not a member\n');
   });
 
   it('shows the actual state of a non-voting node', async () => {
     const recovering = replicaAnswer(1, { lifecycle: 'recovering' });
     expect((await status([recovering, answer(2, 3, 2), null])).output).toMatch(/^1 .* recovering /m);
+  });
+
+  it('shows a new node as a learner, and does not advise adding it again', async () => {
+    const members = { voters: [1, 2], learners: [3] };
+    const reason = 'this node is not a member of the cluster; to add it: raftkv member add 3';
+    const { replica } = JSON.parse(replicaAnswer(3, { lifecycle: 'recovering', voters: [1, 2], commitIndex: 1 }));
+    const added = answer(3, 3, 2, { ready: false, reason, replica });
+    const { output } = await status([replicaAnswer(1, members), replicaAnswer(2, members), added]);
+    expect(output).toMatch(/^3 .* learner /m);
+    expect(output).not.toContain('member add');
   });
 
   it('does not read an unbounded response', async () => {

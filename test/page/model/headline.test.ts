@@ -41,6 +41,22 @@ it.each([
   expect(buildHeadline(viewWith({}, [leader, follower, { sample, reachable: false }])).tone).toBe('degraded');
 });
 
+it('a cluster is not called available unless a majority is serving', () => {
+  expect(buildHeadline(viewWith({}, [leader, down, down]))).toMatchObject({
+    title: 'Node 1 has lost its majority.',
+    tone: 'down',
+  });
+  const notReady: TestNode = { sample: sampleWith({ ready: false }) };
+  expect(buildHeadline(viewWith({}, [leader, notReady, notReady])).detail).toBe(
+    '1 of 3 nodes are serving. The others are not ready yet.',
+  );
+});
+
+it('a node that has just started does not blame the peers that it has not connected to yet', () => {
+  const started: TestNode = { sample: sampleWith({ leader: null, ready: false, uptimeSeconds: 1 }) };
+  expect(buildHeadline(viewWith({ leader: null }, [started, down, down])).title).toBe('Node 1 is starting.');
+});
+
 describe('without a leader', () => {
   it('an election is reported if a majority is reachable', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, follower, down]));
@@ -50,7 +66,7 @@ describe('without a leader', () => {
 
   it('the unreachable nodes are named if there is no majority', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, down, down]));
-    expect(headline.detail).toMatch(/^An election needs 2 of 3 nodes, but nodes 2 and 3 cannot be reached/);
+    expect(headline.detail).toMatch(/^A majority is 2 of 3 nodes, but nodes 2 and 3 cannot be reached/);
     // The page cannot see their disks.
     expect(headline.detail).toMatch(/nothing is lost if their disks are intact\.$/);
   });
@@ -58,9 +74,9 @@ describe('without a leader', () => {
   it('no election is reported if the reachable nodes have lost their data', () => {
     const empty: TestNode = { sample: sampleWith({ role: 'recovering' }) };
     const headline = buildHeadline(viewWith({ leader: null }, [follower, empty, empty]));
-    expect(headline.detail).toBe('An election needs 2 of 3 nodes, but nodes 2 and 3 lost their data.');
+    expect(headline.detail).toBe('A majority is 2 of 3 nodes, but nodes 2 and 3 lost their data.');
     expect(buildHeadline(viewWith({ leader: null }, [follower, empty, down])).detail).toBe(
-      'An election needs 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Start the nodes that are down.',
+      'A majority is 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Check their processes and the network.',
     );
   });
 

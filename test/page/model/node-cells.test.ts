@@ -49,14 +49,13 @@ it('only cells with a limit have a meter', () => {
   expect(shares.filter((fillRatio) => fillRatio !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
 });
 
-it('an unreachable node is shown as silent, regardless of its last role, if the page knows for how long', () => {
-  expect(view.nodes.map(roleText)).toEqual(['leader', 'follower', 'unreachable']);
-  expect(view.nodes.map((node) => roleText({ ...node, reachable: false, silentMs: 65_000 }))[0]).toBe(
-    'silent for 1 min 5 s',
-  );
+it('a member that is down is shown as unreachable, and for how long if the page knows', () => {
+  expect(view.nodes.map((node) => roleText(node, view))).toEqual(['leader', 'follower', 'unreachable']);
+  const silent = viewWith({}, [{ sample: sampleWith() }, { sample: sampleWith(), reachable: false, silentMs: 65_000 }]);
+  expect(silent.nodes.map((node) => roleText(node, silent))).toEqual(['follower', 'unreachable for 1 min 5 s']);
 });
 
 it('a slow node is marked next to its role', () => {
-  const { nodes } = viewWith({}, [{ sample: sampleWith({ slowness: 'node 1 is slow' }) }]);
-  expect(nodes.map(roleText)).toEqual(['follower, slow']);
+  const slow = viewWith({}, [{ sample: sampleWith({ slowness: 'node 1 is slow' }) }]);
+  expect(slow.nodes.map((node) => roleText(node, slow))).toEqual(['follower, slow']);
 });

@@ -94,7 +94,11 @@ describe('a cluster view', () => {
       const learners = voters.includes(2) || votersOutgoing.length > 0 ? [] : [2];
       const details = [detail(1), { ...detail(2), joins: !voters.includes(2) }, detail(3)];
       const configuration = { ...createVoterConfiguration([1, 2, 3], details), voters, votersOutgoing, learners };
-      const empty = sampleWith({ role, ready: false, reason: 'to add it: raftkv member add 2' });
+      const empty = sampleWith({
+        role,
+        ready: false,
+        reason: 'this node is not a member of a cluster yet; to add it: raftkv member add 2',
+      });
       const hasAll = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
       const peerOf = (id: number) => (id === 2 ? { ...hasAll, sample: empty } : hasAll);
       const known = { configuration, peerOf, hadVote: () => true };
@@ -106,9 +110,24 @@ describe('a cluster view', () => {
       const withoutLeader = buildView({ ...known, own: sampleWith({ leader: null }) });
       const withoutMajority = buildView({ ...known, peerOf: (id) => ({ ...peerOf(id), isLinked: id === 2 }) });
       for (const { healthProblems } of [withoutLeader, ...(role === 'uninitialized' ? [withoutMajority] : [])])
-        expect(healthProblems.join()).toContain('to add it: raftkv member add 2');
+        expect(healthProblems.join()).toContain('node 2 is waiting for the data');
     },
   );
+
+  it('advises adding a listed node, unless it was removed', () => {
+    const listedNodes = [4, 5].map((id) => ({ id, ...addressOf(id) }));
+    const configuration = { ...createVoterConfiguration([1, 2], [1, 2].map(detail)), removed: [5] };
+    expect(buildView({ listedNodes, configuration }).warnings).toEqual([
+      'node 4 is not a member of the cluster; to add it: raftkv member add 4',
+    ]);
+  });
+
+  it('does not take a voter that is being removed for one that lost its data', () => {
+    const configuration = { ...createVoterConfiguration([1, 2], [1, 2, 3].map(detail)), votersOutgoing: [1, 2, 3] };
+    expect(buildView({ configuration, hadVote: () => true }).memberChange).toBe(
+      'the voters change from nodes 1, 2 and 3 to nodes 1 and 2',
+    );
+  });
 
   it('describes the membership change in progress', () => {
     const settled = createVoterConfiguration([1, 2, 3], [1, 2, 3, 4].map(detail));

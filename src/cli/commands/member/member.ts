@@ -41,6 +41,8 @@ export interface AddOptions extends ChangeOptions, AddressOptions {
 const POLL_INTERVAL_MS = 300;
 /** How long a deposed leader may keep reporting an outdated membership: a few election timeouts. */
 const STALE_MS_MAX = 2_000;
+/** A running node that was refused as a non-member retries within a second, so it is not told to start until later. */
+const CONNECT_MS_MAX = 3_000;
 const UPDATE_APPLICATIONS =
   "Update your applications' node lists: a client that starts knows only the addresses in its list.";
 
@@ -178,13 +180,16 @@ async function waitForChange(
     printError(remedy);
   });
   try {
+    const connectedByMs = performance.now() + CONNECT_MS_MAX;
     let undoneSinceMs = Number.POSITIVE_INFINITY;
     for (let view = first; ; view = await client.view()) {
       const phase = memberChangePhaseOf(view, change, first.lastIndex);
       if (phase.name === 'done') return view;
       if (phase.name !== 'undone') {
         undoneSinceMs = Number.POSITIVE_INFINITY;
-        progress.show(phase.name, phase.text);
+        if (phase.name === 'unreachable' && performance.now() < connectedByMs)
+          progress.show('connecting', `waiting for node ${change.id} to connect`);
+        else progress.show(phase.name, phase.text);
       } else {
         undoneSinceMs = Math.min(undoneSinceMs, performance.now());
         if (performance.now() - undoneSinceMs >= STALE_MS_MAX) {

@@ -30,7 +30,7 @@ export interface Row {
 export function renderNodeDetails({ node, metrics, view }: Row, columnsMax: number): string[] {
   const { id, addresses, sample } = node;
   const parts: [label: string, words: readonly string[]][] = [
-    [`Node ${id}`, [roleText(node)]],
+    [`Node ${id}`, [roleText(node, view)]],
     ['addresses', [`clients ${addresses.client}`, `peers ${addresses.peer}`, `admin ${addresses.admin}`]],
   ];
   if (sample !== null) {

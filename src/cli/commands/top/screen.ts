@@ -3,7 +3,8 @@ import { printable } from '../../../base/printable.ts';
 import { buildHeadline } from '../../../page/model/headline.ts';
 import { findLeader, totalWrites } from '../../../page/model/history.ts';
 import { roleText } from '../../../page/model/node-cells.ts';
-import type { ClusterView, NodeView } from '../../../server/feed/types.ts';
+import { describeNodeInView } from '../../../server/feed/phase.ts';
+import type { ClusterView } from '../../../server/feed/types.ts';
 import { wrapLines } from '../../terminal/output.ts';
 import { adaptMessage } from '../../terminal/suggested-commands.ts';
 import { type Row, renderNodeDetails } from './details.ts';
@@ -106,7 +107,7 @@ function renderHeader({ view, feedError }: ScreenState, columnsMax: number): Lin
 
 function renderTable(rows: readonly Row[], selectedId: number | null, columnsMax: number): Line[] {
   const names = ['node', ...rows.map(({ node }) => `${node.id === selectedId ? '>' : ' '} ${node.id}`)];
-  const states = ['state', ...rows.map(({ node }) => stateText(node))];
+  const states = ['state', ...rows.map(stateText)];
   const columns = [padColumnCells(names, 0, 'left'), padColumnCells(states, STATE_WIDTH, 'left')];
   let width = columnWidthOf(columns[0]) + COLUMN_GAP.length + columnWidthOf(columns[1]);
   for (const { header, width: widthMin, cell } of COLUMNS) {
@@ -120,7 +121,7 @@ function renderTable(rows: readonly Row[], selectedId: number | null, columnsMax
       .map((column) => column[i] ?? '')
       .join(COLUMN_GAP)
       .trimEnd(),
-    tone: rowStyleOf(rows[i - 1]?.node),
+    tone: rowStyleOf(rows[i - 1]),
   }));
 }
 
@@ -131,16 +132,17 @@ function padColumnCells(cells: readonly string[], widthMin: number, side: 'left'
 
 const columnWidthOf = (column: readonly string[] | undefined): number => column?.[0]?.length ?? 0;
 
-function rowStyleOf(node: NodeView | undefined): Line['tone'] {
-  if (node === undefined) return 'head';
-  if (!node.reachable) return 'problem';
+function rowStyleOf(row: Row | undefined): Line['tone'] {
+  if (row === undefined) return 'head';
+  const { node, view } = row;
+  if (!node.reachable) return describeNodeInView(node, view).phase === 'down' ? 'problem' : 'plain';
   if (node.sample?.ready !== true) return 'warning';
   return node.sample.role === 'leader' ? 'leader' : 'plain';
 }
 
-function stateText(node: NodeView): string {
+function stateText({ node, view }: Row): string {
   const isBehind = node.reachable && node.sample?.role === 'follower' && !node.sample.ready;
-  return isBehind ? 'not ready' : roleText(node);
+  return isBehind ? 'not ready' : roleText(node, view);
 }
 
 function lagText({ node, view }: Row): string {

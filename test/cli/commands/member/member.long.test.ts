@@ -298,7 +298,7 @@ describe('raftkv member add', () => {
     expect(admin?.posted).toEqual([{ op: 'add', id: 9, address: address9, joins: true, replaces: 0 }]);
     expect(output).toBe(
       [
-        'waiting for node 9: if it is not running, start it with `raftkv node --id 9 --join`',
+        'waiting for node 9 to connect',
         'node 9 is receiving a snapshot',
         'node 9 is receiving the log: entry 60 of 100',
         'node 9 has caught up and is being promoted to voter',

@@ -107,10 +107,10 @@ describe('the screen of raftkv top', () => {
       'node state',
       '1 starting',
       '2 not ready',
-      '> 3 silent for 5 s',
+      '> 3 unreachable for 5 s',
     ]);
     expect(textWith(changed)).toEqual(
-      expect.arrayContaining(['! Node 1 does not answer.', 'Node 3     silent for 5 s']),
+      expect.arrayContaining(['! Node 1 does not answer.', 'Node 3     unreachable for 5 s']),
     );
   });
 });

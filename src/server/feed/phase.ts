@@ -1,0 +1,111 @@
+import type { ReplicaStatus } from '../../replica/replica.ts';
+import type { ClusterView, NodeSample, NodeView } from './types.ts';
+
+/**
+ * Describes the phase of a node's life for `raftkv status`, the live page and `raftkv top`. A node's own report is not
+ * enough: a new node and one that lost its disk both report `recovering`, and both advise `member add` until they have
+ * received the entry that added them. The phase therefore combines that report with the cluster's membership.
+ */
+
+/** `outside` is a node that was not added yet, or was removed. `unknown` means that the observer cannot tell. */
+export type Membership = 'voter' | 'learner' | 'outside' | 'unknown';
+
+type Phase = 'starting' | 'outside' | 'joining' | 'learning' | 'voting' | 'repairing' | 'down' | 'unknown';
+type Role = NodeSample['role'];
+
+export interface NodeDescription {
+  readonly phase: Phase;
+  /** What the node is called in a table. */
+  readonly label: string;
+}
+
+interface Observation {
+  readonly membership: Membership;
+  readonly isReachable: boolean;
+  /** Null until the node has read its log. */
+  readonly role: Role | null;
+}
+
+export function describeNode({ membership, isReachable, role }: Observation): NodeDescription {
+  if (membership === 'outside') return { phase: 'outside', label: 'not a member' };
+  if (!isReachable && membership === 'unknown') return { phase: 'unknown', label: 'not connected' };
+  if (!isReachable) return { phase: 'down', label: 'unreachable' };
+  if (role === null) return { phase: 'starting', label: 'starting' };
+  if (role === 'learner' || (membership === 'learner' && lacksData(role)))
+    return { phase: 'learning', label: 'learner' };
+  if (role === 'uninitialized') return { phase: 'joining', label: 'waiting to join' };
+  if (role === 'recovering') return { phase: 'repairing', label: 'recovering' };
+  return { phase: 'voting', label: role === 'preCandidate' ? 'pre-candidate' : role };
+}
+
+export function describeNodeInView(node: NodeView, view: ViewOfMembers): NodeDescription {
+  const role = node.sample?.role ?? null;
+  return describeNode({ membership: membershipInView(node.id, view), isReachable: node.reachable, role });
+}
+
+/** Whether a node is new or has lost its data, so that it may not know the current members. */
+export const lacksData = (role: Role | undefined): boolean => role === 'uninitialized' || role === 'recovering';
+
+export function reportedRoleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): Role {
+  if (lifecycle !== 'normal') return lifecycle;
+  return learners.includes(nodeId) ? 'learner' : role;
+}
+
+export function membershipIn(id: number, { voters, learners }: Pick<ClusterView, 'voters' | 'learners'>): Membership {
+  if (voters.length === 0) return 'unknown';
+  if (voters.includes(id)) return 'voter';
+  return learners.includes(id) ? 'learner' : 'outside';
+}
+
+type ViewOfMembers = Pick<ClusterView, 'seenBy' | 'voters' | 'learners' | 'nodes'>;
+
+export function membershipInView(id: number, view: ViewOfMembers): Membership {
+  const { seenBy, nodes } = view;
+  const own = nodes.find((node) => node.id === seenBy)?.sample ?? null;
+  const known = membershipIn(id, view);
+  const isMember = known === 'voter' || known === 'learner';
+  // Members list only each other as peers, so they know of a new node before it has received its own addition.
+  const isListed = (nodeId: number) =>
+    nodes.some(({ reachable, sample }) => reachable && sample !== null && listsAsMember(sample, nodeId));
+  const ownMembership = membershipIn(seenBy, view);
+  if (ownMembership === 'voter' || ownMembership === 'learner') {
+    if (isMember) return id !== seenBy && isConnecting(own) ? 'unknown' : known;
+    return isListed(id) ? 'learner' : 'outside';
+  }
+  if (isListed(seenBy)) {
+    if (isMember) return known;
+    // A voter that has lost its data is demoted as soon as it has a leader.
+    return own?.leader && isListed(id) ? 'learner' : 'unknown';
+  }
+  // The members do not connect to a node that is not one of them, so it knows nothing of their state.
+  if (id !== seenBy || own === null) return 'unknown';
+  return ownMembership === 'outside' || reportsNoMembership(own.reason) ? 'outside' : 'unknown';
+}
+
+function listsAsMember({ role, peersConnected, peersMissing = [] }: NodeSample, id: number): boolean {
+  return !lacksData(role) && (peersConnected.includes(id) || peersMissing.some((peer) => peer.id === id));
+}
+
+/** How long a node may take after its start to connect to its peers and find the leader. */
+const CONNECTING_SECONDS_MAX = 5;
+
+/** Whether a node has only just started, so that a missing connection says nothing about the peer. */
+export function isConnecting(sample: NodeSample | null): boolean {
+  return sample === null || (sample.leader === null && !sample.ready && hasNeverHadLeader(sample));
+}
+
+const hasNeverHadLeader = ({ elections, uptimeSeconds }: NodeSample): boolean =>
+  elections.length === 0 && uptimeSeconds < CONNECTING_SECONDS_MAX;
+
+/** Whether a node's reason for not being ready is that it is not a member, or that its peers refuse it as such. */
+const reportsNoMembership = (reason: string): boolean =>
+  /this node is not a member of|refused by a peer \(unknownPeer\)/.test(reason);
+
+export const adviseAdding = (id: number): string => `to add it: raftkv member add ${id}`;
+
+/** Returns why a node is not ready, corrected by what the cluster knows about its membership. */
+export function explainNotReady(id: number, membership: Membership, reason: string): string {
+  if (membership === 'unknown' || !reportsNoMembership(reason)) return reason;
+  if (membership === 'outside') return `this node is not a member of the cluster; ${adviseAdding(id)}`;
+  return reason.includes(adviseAdding(id)) ? `node ${id} is waiting for the data` : reason;
+}

@@ -1,0 +1,35 @@
+import { expect, it } from 'vitest';
+import { describeNodeInView } from '../../../src/server/feed/phase.ts';
+import type { ClusterView } from '../../../src/server/feed/types.ts';
+import { type TestNode, viewWith } from '../../page/views.ts';
+import { sampleWith } from './samples.ts';
+
+const leader: TestNode = { sample: sampleWith({ role: 'leader', peersConnected: [2] }) };
+const leaderAlone: TestNode = { sample: sampleWith({ role: 'leader', peersConnected: [] }) };
+const gone: TestNode = { sample: sampleWith(), reachable: false };
+const empty: TestNode = { sample: sampleWith({ role: 'recovering', ready: false }) };
+const reason = 'node 1 is not connected: refused by a peer (unknownPeer): node 2 is not a member of the cluster';
+const refused: TestNode = { sample: sampleWith({ role: 'uninitialized', leader: null, ready: false, reason }) };
+
+it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
+  ['a node that is not a member', { voters: [1] }, [leaderAlone, gone], ['leader', 'not a member']],
+  ['a waiting node, by itself', { seenBy: 2, voters: [] }, [gone, refused], ['not connected', 'not a member']],
+  ['a new node', { voters: [1], learners: [2] }, [leader, empty], ['leader', 'learner']],
+  [
+    'a new node, by itself, before it has its addition',
+    { seenBy: 2, voters: [1] },
+    [leader, empty],
+    ['leader', 'learner'],
+  ],
+  ['a voter that lost its data', {}, [leader, empty], ['leader', 'recovering']],
+  ['a member that is down', {}, [leader, gone], ['leader', 'unreachable']],
+  [
+    'a removed node, by itself',
+    { seenBy: 2, voters: [1] },
+    [gone, { sample: sampleWith() }],
+    ['not connected', 'not a member'],
+  ],
+])('describes %s', (_what, changes, nodes, labels) => {
+  const view = viewWith(changes, nodes);
+  expect(view.nodes.map((node) => describeNodeInView(node, view).label)).toEqual(labels);
+});
