@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFailed } from 'vitest';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 
@@ -52,6 +52,7 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
   async function watch(ids: readonly number[], scenario: (cluster: Cluster, log: StatementLog) => Promise<void>) {
     const cluster = await startCluster({ spares: 1, quickElections: true });
     const log = new StatementLog();
+    onTestFailed(() => console.log(log.said(/./).join('\n')));
     const pages: Page[] = [];
     try {
       if (ids.includes(NEW_NODE)) await cluster.start(NEW_NODE);

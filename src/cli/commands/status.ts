@@ -305,7 +305,9 @@ function nodeTableRow({ node, response, failure }: NodeReport, { voters, members
     isReachable: response !== null,
     role: response?.replica ? reportedRoleOf(response.replica) : null,
   });
-  const own = [String(node.id), hostAndPort(node.host, node.clientPort), description.label];
+  // The state column already says that a member is unreachable, and why.
+  const role = response === null && description.phase !== 'outside' ? '-' : description.label;
+  const own = [String(node.id), hostAndPort(node.host, node.clientPort), role];
   if (response === null) return [...own, ...UNKNOWN_CELLS, '-', `unreachable: ${failure.message}`];
   const reason = explainNotReady(node.id, membership, response.reason);
   const state = response.ready ? 'ready' : `not ready: ${reason}`;

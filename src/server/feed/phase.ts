@@ -66,11 +66,13 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
   const isMember = known === 'voter' || known === 'learner';
   // Members list only each other as peers, so they know of a new node before it has received its own addition.
   const isListed = (nodeId: number) =>
-    nodes.some(({ reachable, sample }) => reachable && sample !== null && listsAsMember(sample, nodeId));
+    nodes.some(
+      (peer) => peer.id !== nodeId && peer.reachable && peer.sample !== null && listsAsMember(peer.sample, nodeId),
+    );
   const ownMembership = membershipIn(seenBy, view);
   if (ownMembership === 'voter' || ownMembership === 'learner') {
     if (isMember) return id !== seenBy && isConnecting(own) ? 'unknown' : known;
-    return isListed(id) ? 'learner' : 'outside';
+    return lacksData(own?.role) && isListed(id) ? 'learner' : 'outside';
   }
   if (isListed(seenBy)) {
     if (isMember) return known;
