@@ -51,9 +51,10 @@ function describeWatchedNode(view: ClusterView): Headline | null {
   const { phase } = describeNodeInView(own, view);
   if (phase === 'outside') return headline('is not a member', 'To see the cluster, open this page on a member.');
   const membership = membershipIn(own.id, view);
-  if (phase === 'learning' && membership !== 'learner' && lacksData(own.sample?.role))
+  if (phase === 'learning' && membership !== 'learner')
     return headline('is a learner', 'The cluster will appear here once the node has received the data.');
-  if (membership !== 'unknown' && !isConnecting(own.sample)) return null;
+  const knowsMembers = membership !== 'unknown' && (membership !== 'outside' || !lacksData(own.sample?.role));
+  if (knowsMembers && !isConnecting(own.sample)) return null;
   return headline('is starting', 'The cluster will appear here once the node has joined it.');
 }
 

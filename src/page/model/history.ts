@@ -91,8 +91,13 @@ export function recordView(history: History, view: ClusterView): History {
   return { points: [...earlier, buildPoint(view, current, history.baselines, earlier)], baselines: current };
 }
 
-const unreachableIds = (view: ClusterView): number[] =>
-  view.nodes.filter((node) => describeNodeInView(node, view).phase === 'down').map(({ id }) => id);
+function unreachableIds(view: ClusterView): number[] {
+  // A node that was just added needs a moment to connect, which is not an outage.
+  const isNew = ({ id, sample }: NodeView) => sample === null && view.joining.includes(id);
+  return view.nodes
+    .filter((node) => describeNodeInView(node, view).phase === 'down' && !isNew(node))
+    .map(({ id }) => id);
+}
 
 /** No view shows the watched node as down, because it sends none in that state. Its uptime reveals the outage. */
 function hasRestarted({ seenBy, nodes }: ClusterView, baselines: History['baselines']): boolean {

@@ -75,9 +75,11 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
     return lacksData(own?.role) && isListed(id) ? 'learner' : 'outside';
   }
   if (isListed(seenBy)) {
-    if (isMember) return known;
-    // A voter that has lost its data is demoted as soon as it has a leader.
-    return own?.leader && isListed(id) ? 'learner' : 'unknown';
+    // A voter that has lost its data is demoted as soon as there is a leader.
+    const hasLeader = nodes.some(({ reachable, sample }) => reachable && sample?.leader);
+    if (id === seenBy) return hasLeader ? 'learner' : 'voter';
+    // This node may not have connected to all members yet.
+    return isMember && nodes.some((node) => node.id === id && node.reachable) ? known : 'unknown';
   }
   // The members do not connect to a node that is not one of them, so it knows nothing of their state.
   if (id !== seenBy || own === null) return 'unknown';

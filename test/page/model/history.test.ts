@@ -111,3 +111,10 @@ describe('the history', () => {
     expect(historyOf(viewAt(0, nodes(false))).points[0]?.lagEntries).toBeNull();
   });
 });
+
+it('records the downtime of the watched node once it has restarted', () => {
+  const viewAt = (atMs: number, uptimeSeconds: number) =>
+    viewWith({ atMs }, [{ sample: sampleWith({ uptimeSeconds }) }]);
+  const views = [viewAt(1_000, 60), viewAt(3_000, 1), viewAt(4_000, 2)];
+  expect(views.reduce(recordView, EMPTY_HISTORY).points.map(({ away }) => away)).toEqual([[], [1], []]);
+});
