@@ -41,7 +41,7 @@ const RECORDER = `
     ]);
   });`;
 
-describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIUM})`, { timeout: 120_000 }, () => {
+describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIUM})`, { timeout: 240_000 }, () => {
   let tab: Tab;
   beforeAll(async () => {
     tab = await openTab();

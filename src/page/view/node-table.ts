@@ -1,3 +1,4 @@
+import { describeNodeInView } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { buildNodeCells, type Cell, COLUMNS, roleText } from '../model/node-cells.ts';
 import { createElement, setText } from './elements.ts';
@@ -42,7 +43,7 @@ function createRow(): Row {
   return {
     element,
     show(node, view) {
-      element.dataset['state'] = node.reachable ? (node.sample?.role ?? 'starting') : 'silent';
+      element.dataset['state'] = stateOf(node, view);
       head.title = node.addresses.client === '' ? '' : `clients: ${node.addresses.client}`;
       head.toggleAttribute('data-attention', Boolean(node.sample?.slowness));
       setText(name, `Node ${node.id}`);
@@ -52,6 +53,13 @@ function createRow(): Row {
       });
     },
   };
+}
+
+/** Selects the style of a row. Only a member that is down is `silent`, which is shown as an alarm. */
+function stateOf(node: NodeView, view: ClusterView): string {
+  const { phase } = describeNodeInView(node, view);
+  if (phase === 'down') return 'silent';
+  return node.reachable ? (node.sample?.role ?? 'starting') : phase;
 }
 
 function createCell(label: string): { readonly element: HTMLTableCellElement; show(cell: Cell): void } {

@@ -82,8 +82,9 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
     return isMember && nodes.some((node) => node.id === id && node.reachable) ? known : 'unknown';
   }
   // The members do not connect to a node that is not one of them, so it knows nothing of their state.
-  if (id !== seenBy || own === null) return 'unknown';
-  return ownMembership === 'outside' || reportsNoMembership(own.reason) ? 'outside' : 'unknown';
+  if (id === seenBy && ownMembership === 'outside') return 'outside';
+  const node = nodes.find((each) => each.id === id);
+  return node?.reachable && reportsNoMembership(node.sample?.reason ?? '') ? 'outside' : 'unknown';
 }
 
 function listsAsMember({ role, peersConnected, peersMissing = [] }: NodeSample, id: number): boolean {

@@ -14,6 +14,7 @@ const refused: TestNode = { sample: sampleWith({ role: 'uninitialized', leader: 
 it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
   ['a node that is not a member', { voters: [1] }, [leaderAlone, gone], ['leader', 'not a member']],
   ['a waiting node, by itself', { seenBy: 2, voters: [] }, [gone, refused], ['not connected', 'not a member']],
+  ['two waiting nodes', { seenBy: 2, voters: [] }, [refused, refused], ['not a member', 'not a member']],
   ['a new node', { voters: [1], learners: [2] }, [leader, empty], ['leader', 'learner']],
   [
     'a new node, by itself, before it has its addition',
