@@ -57,19 +57,21 @@ export function membershipIn(id: number, { voters, learners }: Pick<ClusterView,
   return learners.includes(id) ? 'learner' : 'outside';
 }
 
-type ViewOfMembers = Pick<ClusterView, 'seenBy' | 'voters' | 'learners' | 'nodes'>;
+type ViewOfMembers = Pick<ClusterView, 'seenBy' | 'voters' | 'learners' | 'joining' | 'nodes'>;
 
 export function membershipInView(id: number, view: ViewOfMembers): Membership {
   const { seenBy, nodes } = view;
   const own = nodes.find((node) => node.id === seenBy)?.sample ?? null;
-  const known = membershipIn(id, view);
+  // While a voter is being demoted, it is listed only as joining.
+  const members = { voters: view.voters, learners: [...view.learners, ...view.joining] };
+  const known = membershipIn(id, members);
   const isMember = known === 'voter' || known === 'learner';
   // Members list only each other as peers, so they know of a new node before it has received its own addition.
   const isListed = (nodeId: number) =>
     nodes.some(
       (peer) => peer.id !== nodeId && peer.reachable && peer.sample !== null && listsAsMember(peer.sample, nodeId),
     );
-  const ownMembership = membershipIn(seenBy, view);
+  const ownMembership = membershipIn(seenBy, members);
   if (ownMembership === 'voter' || ownMembership === 'learner') {
     if (isMember) return id !== seenBy && isConnecting(own) ? 'unknown' : known;
     return lacksData(own?.role) && isListed(id) ? 'learner' : 'outside';

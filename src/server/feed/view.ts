@@ -67,9 +67,10 @@ type DescribedNode = NodeView & NodeDescription & { readonly membership: Members
 
 export function buildClusterView(inputs: ViewInputs): ClusterView {
   const { cluster, nodeId, atMs, own, configuration } = inputs;
-  const { voters = [], learners = [], removed = [] } = configuration ?? {};
+  const { voters = [], learners = [], votersOutgoing = [], removed = [] } = configuration ?? {};
   const nodes = listNodeIds(inputs).map((id) => buildNodeView(id, inputs));
-  const view = { seenBy: nodeId, voters, learners, nodes };
+  const joining = joiningNodeIds(configuration);
+  const view = { seenBy: nodeId, voters, learners, joining, nodes };
   const described = nodes.map((node) => ({
     ...node,
     ...describeNodeInView(node, view),
@@ -81,7 +82,8 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   const isExplained = ({ id, phase, sample }: DescribedNode) =>
     healing.includes(id) || (phase === 'learning' && lacksData(sample?.role) && Boolean(own?.leader));
   const healthChecked = inside.filter((node) => !isExplained(node));
-  const waiting = described.filter(({ id, phase }) => phase === 'outside' && !removed.includes(id));
+  const leaving = [...votersOutgoing, ...removed];
+  const waiting = described.filter(({ id, phase }) => phase === 'outside' && !leaving.includes(id));
   const isOutside = described.some(({ id, phase }) => id === nodeId && phase === 'outside');
   // A node that is leaving, or is still replaying earlier membership changes, cannot tell who is waiting.
   const canAdvise = ({ id }: NodeView) => (lacksData(own?.role) ? id === nodeId : !isOutside);
@@ -92,7 +94,7 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     seenBy: nodeId,
     voters,
     learners,
-    joining: joiningNodeIds(configuration),
+    joining,
     leader: own?.leader ?? null,
     term: own?.term ?? 0,
     memberChange: configuration === null || isOutside ? '' : describeMemberChange(configuration, healing),

@@ -124,9 +124,10 @@ describe('a cluster view', () => {
 
   it('does not take a voter that is being removed for one that lost its data', () => {
     const configuration = { ...createVoterConfiguration([1, 2], [1, 2, 3].map(detail)), votersOutgoing: [1, 2, 3] };
-    expect(buildView({ configuration, hadVote: () => true }).memberChange).toBe(
-      'the voters change from nodes 1, 2 and 3 to nodes 1 and 2',
-    );
+    expect(buildView({ configuration, hadVote: () => true })).toMatchObject({
+      memberChange: 'the voters change from nodes 1, 2 and 3 to nodes 1 and 2',
+      warnings: [],
+    });
   });
 
   it('describes the membership change in progress', () => {
