@@ -283,6 +283,20 @@ describe('leader discovery', () => {
 });
 
 describe('raftkv member add', () => {
+  it('suggests starting a node that has not connected after a few seconds', async () => {
+    const [admin] = await cluster(
+      serves([
+        membersBody(three),
+        ...Array.from({ length: 14 }, () =>
+          membersBody([...three, learner9(0, { state: 'unreachable' })], { changing: true }),
+        ),
+        membersBody([...three, memberView(9)]),
+      ]),
+    );
+    await memberAddCommand(9, options());
+    expect(output).toContain('waiting for node 9: if it is not running, start it with `raftkv node --id 9 --join`');
+  });
+
   it('uses the configured address, and shows the progress from learner to voter', async () => {
     const [admin] = await cluster(
       serves([
