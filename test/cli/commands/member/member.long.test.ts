@@ -284,7 +284,7 @@ describe('leader discovery', () => {
 
 describe('raftkv member add', () => {
   it('suggests starting a node that has not connected after a few seconds', async () => {
-    const [admin] = await cluster(
+    await cluster(
       serves([
         membersBody(three),
         ...Array.from({ length: 14 }, () =>
