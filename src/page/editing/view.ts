@@ -104,7 +104,7 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
       : state.undo?.isSuperseded && 'Another client has written it since.',
     hasLostTtl && 'It no longer expires, so set a TTL if it needs one.',
     isBlind && `The item was too busy to keep its previous version here. To revert it, ${UNDO_COMMAND}.`,
-    state.undo?.obstacle === 'superseded' && `To revert your change anyway, ${UNDO_COMMAND} with \`--force\`.`,
+    state.undo?.obstacle === 'superseded' && `To erase the later write too, ${UNDO_COMMAND} with \`--force\`.`,
     state.undo?.obstacle === 'expired' && OBSTACLE_TEXTS.expired(keyText(key)),
   ];
   return sentences.filter(Boolean).join(' ');
@@ -124,7 +124,7 @@ const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string> = {
   released: (name) => `That holder no longer has ${name}.`,
   busy: (name) => `${name} changes too often to keep its value. Try again, or replace the value too.`,
   superseded: (name) =>
-    `${name} has been written since your change. To revert it anyway, ${UNDO_COMMAND} with \`--force\`.`,
+    `${name} has been written since your change. To revert it and erase that write, ${UNDO_COMMAND} with \`--force\`.`,
   expired: (name) =>
     `The previous version of ${name} would have expired by now. To see what remains to revert, ${UNDO_COMMAND}.`,
 };
