@@ -1,5 +1,6 @@
 import { Option } from 'commander';
-import { type Command, lazyAction } from '../terminal/command.ts';
+import type { CertsOptions } from '../commands/certs.ts';
+import type { Command } from '../terminal/command.ts';
 import {
   CERTIFICATE_DAYS_DEFAULT,
   integerParser,
@@ -14,7 +15,7 @@ export function addCertsCommand(program: Command): void {
     .description(
       'Creates a certificate authority (CA) and certificates for each configured node, for operators and for clients.',
     )
-    .option('-o, --out <directory>', 'output directory; existing files are not overwritten (default: "certs")')
+    .option('-o, --out <directory>', 'output directory; existing files are not overwritten', 'certs')
     .option('--missing', 'issue only missing certificates, signed by the existing CA, for added nodes', false)
     .addOption(new Option('--renew', 'replace all certificates, signed by the existing CA').conflicts('missing'))
     .addOption(
@@ -50,5 +51,8 @@ export function addCertsCommand(program: Command): void {
 Extra hosts are saved in extra-hosts.txt in the output directory, and apply to later certificates too.
 New names are added to the saved ones. To remove a name, take it out of that file and renew the certificates.
 The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
-    .action(lazyAction(async () => (await import('../commands/certs.ts')).certsCommand));
+    .action(async ({ out, ...options }: CertsOptions & { readonly out: string }, command: Command) => {
+      const { certsCommand } = await import('../commands/certs.ts');
+      await certsCommand(command.getOptionValueSource('out') === 'default' ? options : { ...options, out });
+    });
 }
