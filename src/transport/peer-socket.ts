@@ -272,7 +272,7 @@ export class PeerSocket {
     const hello = decodeHello(payload);
     const localRefusal = checkHello(hello, local, this.#dialTarget) ?? this.#checkCertificate(hello.fromId);
     if (localRefusal !== null) {
-      this.#refuse(localRefusal, hello.fromId);
+      this.#refuse(localRefusal, hello.fromId, hello.clusterId);
       return;
     }
     this.#peerId = hello.fromId;
@@ -286,13 +286,13 @@ export class PeerSocket {
     this.#state = 'confirming';
   }
 
-  #refuse(localRefusal: Refusal, fromId: number): void {
+  #refuse(localRefusal: Refusal, fromId: number, clusterId: string): void {
     this.#localRefusal = localRefusal;
     this.#outbox.send('refuse', [encodeRefusal(localRefusal)]);
     this.#flushAndClose(refusalError(localRefusal, 'us'));
     if (this.#checkCertificate(fromId) !== null) return;
     if (this.#dialTarget === null) this.#peerId = fromId;
-    if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId);
+    if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId, clusterId);
     else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, localRefusal.text);
   }
 
@@ -315,7 +315,7 @@ export class PeerSocket {
     if (type !== 'ping') throw unexpectedFrameError(type);
     const { recheckedRefusal } = this;
     if (recheckedRefusal === null) this.#establish('pong');
-    else this.#refuse(recheckedRefusal, this.#peerId);
+    else this.#refuse(recheckedRefusal, this.#peerId, this.#remoteHello?.clusterId ?? '');
   }
 
   #establish(confirmation: 'ping' | 'pong'): void {

@@ -34,8 +34,10 @@ export interface TransportEvents {
   /**
    * Called each time a node is refused for being neither a peer nor a removed member, although its cluster name,
    * cluster id and certificate match this cluster.
+   *
+   * @param clusterId the peer's cluster id, or empty if it has none
    */
-  onUnknownPeer(peer: number): void;
+  onUnknownPeer(peer: number, clusterId: string): void;
   /**
    * Called each time a connection is refused because the peer has a different cluster id (`text` names both ids), or
    * because the peer is already connected to another process with this node's id.

@@ -234,7 +234,7 @@ class MemoryNetwork {
       if (this.told.has(told)) return;
       this.told.add(told);
       if (this.wanted.get(a)?.removed.has(b) === true) handlerB.onRemovalNotice(a);
-      else handlerA.onUnknownPeer(b);
+      else handlerA.onUnknownPeer(b, this.clusterIdOf(b));
       return;
     }
     const [idA, idB] = [this.clusterIdOf(a), this.clusterIdOf(b)];

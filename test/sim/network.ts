@@ -443,7 +443,7 @@ export class Network {
       if (refusal.code === 'removed') this.#notifyRemoved(port, refuser.id);
       else
         refuser.incarnation.post(0, () => {
-          if (refusal.code === 'unknownPeer') refuser.events?.onUnknownPeer(port.id);
+          if (refusal.code === 'unknownPeer') refuser.events?.onUnknownPeer(port.id, port.clusterId);
           else if (refusal.code === 'history') refuser.events?.onForeignPeer(port.id, refusal.text);
         });
       retryMs = Math.min(retryMs, refusal.code === 'unknownPeer' ? REFUSED_REDIAL_MS : this.#options.idleTimeoutMs);

@@ -6,7 +6,13 @@ import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { Resource } from '../../server/feed/capacity.ts';
-import { describeNode, explainNotReady, membershipIn, reportedRoleOf } from '../../server/feed/phase.ts';
+import {
+  describeNode,
+  explainNotReady,
+  membershipIn,
+  omitAdviceToAdd,
+  reportedRoleOf,
+} from '../../server/feed/phase.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
@@ -106,7 +112,8 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const upgrade = describeUpgrade(versions);
   const state = { voters, members, unlisted, leader, ...rejections, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, commitIndex: newest?.commitIndex ?? 0, ...state };
-  return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
+  const problems = healthProblemsOf(overview, newest, config);
+  return { ...overview, healthProblems: [...new Set(leader === 0 ? problems.map(omitAdviceToAdd) : problems)] };
 }
 
 /**
@@ -298,7 +305,7 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
   return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n${advice}`;
 }
 
-function nodeTableRow({ node, response, failure }: NodeReport, { voters, members }: ClusterOverview): string[] {
+function nodeTableRow({ node, response, failure }: NodeReport, { voters, members, leader }: ClusterOverview): string[] {
   const membership = members === null ? 'unknown' : membershipIn(node.id, { voters, learners: members });
   const description = describeNode({
     membership,
@@ -310,7 +317,7 @@ function nodeTableRow({ node, response, failure }: NodeReport, { voters, members
   const own = [String(node.id), hostAndPort(node.host, node.clientPort), role];
   if (response === null) return [...own, ...UNKNOWN_CELLS, '-', `unreachable: ${failure.message}`];
   const reason = explainNotReady(node.id, membership, response.reason);
-  const state = response.ready ? 'ready' : `not ready: ${reason}`;
+  const state = response.ready ? 'ready' : `not ready: ${leader === 0 ? omitAdviceToAdd(reason) : reason}`;
   const { replica, version, build = version } = response;
   if (replica === null) return [...own, ...UNKNOWN_CELLS, build, state];
   return [

@@ -1,5 +1,6 @@
 import { toSentence } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
+import { describeDisconnection } from '../model/disconnection.ts';
 import { buildHeadline } from '../model/headline.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './elements.ts';
 
@@ -40,13 +41,9 @@ export function showDisconnected(view: ClusterView | null): void {
   stopPulse();
   document.body.dataset['tone'] = 'lost';
   setText(requireElement('connection-text'), 'Disconnected');
-  const node = view === null ? 'The node' : `Node ${view.seenBy}`;
-  setText(requireElement('title'), `${node} is not responding.`);
-  const others = (view?.nodes ?? []).filter(
-    ({ id, reachable, addresses }) => id !== view?.seenBy && reachable && addresses.admin !== '',
-  );
-  const remedy = others.length > 0 ? ' You can also open this page on another node:' : '';
-  setText(requireElement('detail'), `Showing the last data received while trying to reconnect.${remedy}`);
+  const { title, detail, others } = describeDisconnection(view);
+  setText(requireElement('title'), title);
+  setText(requireElement('detail'), detail);
   const links = others.map(({ id, addresses: { admin } }) =>
     createElement('a', { href: `${location.protocol}//${admin}/` }, `Node ${id}`, createElement('small', {}, admin)),
   );

@@ -98,8 +98,8 @@ export class PeerEvents implements TransportEvents {
     this.#loop.run(() => this.#components.removal.handleRemovalNotice(peer));
   }
 
-  onUnknownPeer(peer: NodeId): void {
-    this.#loop.run(() => this.#components.membership.handleUnknownPeer(peer));
+  onUnknownPeer(peer: NodeId, clusterId: ClusterId): void {
+    this.#loop.run(() => this.#components.membership.handleUnknownPeer(peer, clusterId));
   }
 
   onForeignPeer(peer: NodeId, text: string): void {

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { nodesText } from '../../base/format.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
-import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { type ClusterId, type Configuration, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { describeMissingPeers } from '../../transport/connection-problems.ts';
 import type { InitialMember, ReplicaContext } from '../context.ts';
 import { newClusterId } from './new-ids.ts';
@@ -107,8 +107,8 @@ export class Bootstrap {
    * this node's configuration file, or a node whose own file lists this node. Returns whether the node is newly
    * recorded.
    */
-  recordUnknownPeer(id: NodeId): boolean {
-    return !this.#isInCluster() && this.#unknownPeers.add(id, this.#context.clock.monotonicMs());
+  recordUnknownPeer(id: NodeId, clusterId: ClusterId): boolean {
+    return !this.#isInCluster() && this.#unknownPeers.add(id, clusterId, this.#context.clock.monotonicMs());
   }
 
   /**
@@ -156,8 +156,7 @@ export class Bootstrap {
    */
   #findNodeListConflict(): string {
     const unknown = this.#unknownPeers.ids;
-    if (unknown.length > 0)
-      return `${nodesText(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
+    if (unknown.length > 0) return describeUnlisted(unknown);
     if (this.#core.eligibility.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
@@ -170,7 +169,16 @@ export class Bootstrap {
 
   /** The node list conflict to show to an operator. Empty once this node is in a cluster or knows a leader. */
   get nodeListConflict(): string {
-    return this.#isInCluster() || this.#core.leader !== NO_NODE ? '' : this.#findNodeListConflict();
+    if (this.#isInCluster() || this.#core.leader !== NO_NODE) return '';
+    if (!this.#isClusterKnownToExist()) return this.#findNodeListConflict();
+    // Nodes that are waiting to be added do not hold up an existing cluster, but members that this node missed may.
+    const members = this.#unknownPeers.idsWithClusterId;
+    return members.length > 0 ? describeUnlisted(members) : '';
+  }
+
+  #isClusterKnownToExist(): boolean {
+    const nodes = [this.#core.eligibility, ...this.#connectedPeers.lifecycles.values()];
+    return nodes.some(({ lifecycle }) => lifecycle !== 'uninitialized');
   }
 
   /** Describes what this uninitialized node is waiting for. Empty once the node is initialized. */
@@ -195,6 +203,10 @@ export class Bootstrap {
   }
 }
 
+function describeUnlisted(ids: readonly NodeId[]): string {
+  return `${nodesText(ids)} of this cluster ${ids.length > 1 ? 'are' : 'is'} not in the configuration file`;
+}
+
 /**
  * How long a connection attempt by an unknown node blocks bootstrapping. A refused member retries within 800 ms and so
  * keeps blocking, while a single stray attempt causes only a short delay.
@@ -212,10 +224,11 @@ const PERSISTENT_PEER_ATTEMPTS_MIN = 3;
  */
 const UNKNOWN_PEERS_MAX = 16;
 
-/** The number of connection attempts by an unknown node, and the time of the latest. */
+/** The number of connection attempts by an unknown node, and the time and cluster id of the latest. */
 interface ConnectionAttempts {
   readonly count: number;
   readonly lastAttemptAtMs: number;
+  readonly clusterId: ClusterId;
 }
 
 /** Tracks recent connection attempts by nodes that have this cluster's name but are not known peers. */
@@ -232,11 +245,16 @@ class UnknownPeers {
     return [...this.#attempts.keys()].sort((a, b) => a - b);
   }
 
+  /** The unknown nodes that have joined a cluster, in ascending order. */
+  get idsWithClusterId(): NodeId[] {
+    return this.ids.filter((id) => this.#attempts.get(id)?.clusterId !== NO_CLUSTER);
+  }
+
   /** Records a connection attempt. Returns whether the node is newly recorded. */
-  add(id: NodeId, nowMs: number): boolean {
+  add(id: NodeId, clusterId: ClusterId, nowMs: number): boolean {
     const known = this.#attempts.get(id);
     if (known === undefined && this.#attempts.size >= UNKNOWN_PEERS_MAX) return false;
-    this.#attempts.set(id, { count: (known?.count ?? 0) + 1, lastAttemptAtMs: nowMs });
+    this.#attempts.set(id, { count: (known?.count ?? 0) + 1, lastAttemptAtMs: nowMs, clusterId });
     return known === undefined;
   }
 

@@ -73,8 +73,8 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /** Handles a connection attempt by a node that has this cluster's name but is not a peer. */
-  handleUnknownPeer(peer: NodeId): void {
-    if (this.#bootstrap.recordUnknownPeer(peer)) this.#announceLifecycle();
+  handleUnknownPeer(peer: NodeId, clusterId: ClusterId): void {
+    if (this.#bootstrap.recordUnknownPeer(peer, clusterId)) this.#announceLifecycle();
   }
 
   receive(peer: NodeId, message: LifecycleMessage): void {

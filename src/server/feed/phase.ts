@@ -76,16 +76,16 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
     if (isMember) return id !== seenBy && isConnecting(own) ? 'unknown' : known;
     return lacksData(own?.role) && isListed(id) ? 'learner' : 'outside';
   }
+  const node = nodes.find((each) => each.id === id);
   if (isListed(seenBy)) {
     // A voter that has lost its data is demoted as soon as there is a leader.
     const hasLeader = nodes.some(({ reachable, sample }) => reachable && sample?.leader);
     if (id === seenBy) return hasLeader ? 'learner' : 'voter';
     // This node may not have connected to all members yet.
-    return isMember && nodes.some((node) => node.id === id && node.reachable) ? known : 'unknown';
+    if (isMember || isListed(id)) return isMember && node?.reachable ? known : 'unknown';
   }
   // The members do not connect to a node that is not one of them, so it knows nothing of their state.
   if (id === seenBy && ownMembership === 'outside') return 'outside';
-  const node = nodes.find((each) => each.id === id);
   return node?.reachable && reportsNoMembership(node.sample?.reason ?? '') ? 'outside' : 'unknown';
 }
 
@@ -106,9 +106,14 @@ const hasNeverHadLeader = ({ elections, uptimeSeconds }: NodeSample): boolean =>
 
 /** Whether a node's reason for not being ready is that it is not a member, or that its peers refuse it as such. */
 const reportsNoMembership = (reason: string): boolean =>
-  /this node is not a member of|refused by a peer \(unknownPeer\)/.test(reason);
+  reason.includes('this node is not a member of') || isRefusedAsUnknown(reason);
+
+export const isRefusedAsUnknown = (problem: string): boolean => problem.includes('refused by a peer (unknownPeer)');
 
 export const adviseAdding = (id: number): string => `to add it: raftkv member add ${id}`;
+
+/** Removes the advice to add a node, which cannot be followed without a majority. */
+export const omitAdviceToAdd = (text: string): string => text.replace(/; to add it: raftkv member add \d+/, '');
 
 /** Returns why a node is not ready, corrected by what the cluster knows about its membership. */
 export function explainNotReady(id: number, membership: Membership, reason: string): string {

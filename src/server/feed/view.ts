@@ -6,10 +6,12 @@ import {
   adviseAdding,
   describeNodeInView,
   explainNotReady,
+  isRefusedAsUnknown,
   lacksData,
   type Membership,
   membershipInView,
   type NodeDescription,
+  omitAdviceToAdd,
 } from './phase.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
@@ -81,12 +83,22 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   // The membership change already explains why a healing node or a new learner is not ready.
   const isExplained = ({ id, phase, sample }: DescribedNode) =>
     healing.includes(id) || (phase === 'learning' && lacksData(sample?.role) && Boolean(own?.leader));
-  const healthChecked = inside.filter((node) => !isExplained(node));
+  const healthChecked = described.filter((node) =>
+    inside.includes(node) ? !isExplained(node) : isMissedPeer(node, inputs),
+  );
+  const problems = [
+    ...collectHealthProblems(healthChecked, inputs),
+    ...inside.filter(isExplained).flatMap((node) => collectProblemsWhileCatchingUp(node, atMs)),
+  ];
   const leaving = [...votersOutgoing, ...removed];
   const waiting = described.filter(({ id, phase }) => phase === 'outside' && !leaving.includes(id));
   const isOutside = described.some(({ id, phase }) => id === nodeId && phase === 'outside');
   // A node that is leaving, or is still replaying earlier membership changes, cannot tell who is waiting.
   const canAdvise = ({ id }: NodeView) => (lacksData(own?.role) ? id === nodeId : !isOutside);
+  const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample ? [sample] : []));
+  const isLeaderless = samples.some(({ role }) => !lacksData(role)) && samples.every(({ leader }) => leader === null);
+  const describeWaiting = ({ id }: NodeView) =>
+    `node ${id} is not a member of the cluster${isLeaderless ? '' : `; ${adviseAdding(id)}`}`;
   return {
     cluster,
     clusterId: configuration?.clusterId ?? '',
@@ -101,13 +113,20 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     upgrade: describeUpgrade(
       nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
     ),
-    healthProblems: distinctNonEmpty(collectHealthProblems(healthChecked, inputs)),
+    healthProblems: distinctNonEmpty(problems.map(omitAdviceToAdd)),
     warnings: distinctNonEmpty([
       ...inside.flatMap(({ sample }) => sample?.warnings ?? []),
-      ...waiting.filter(canAdvise).map(({ id }) => `node ${id} is not a member of the cluster; ${adviseAdding(id)}`),
+      ...waiting.filter(canAdvise).map(describeWaiting),
     ]),
     nodes,
   };
+}
+
+/** Whether a node without data is waiting for this peer, and cannot connect for a reason other than its membership. */
+function isMissedPeer({ id, phase }: DescribedNode, { own, peerOf }: ViewInputs): boolean {
+  if (phase !== 'unknown' || !lacksData(own?.role) || own?.leader) return false;
+  const { problem } = peerOf(id);
+  return problem !== '' && !isRefusedAsUnknown(problem);
 }
 
 /**
@@ -183,11 +202,26 @@ function collectHealthProblems(nodes: readonly DescribedNode[], inputs: ViewInpu
   const { own } = inputs;
   const isStoreFull = responding.some(({ full }) => full?.includes('store'));
   return [
-    ...responding.map(({ healthProblem }) => healthProblem),
+    ...responding.map(({ id, healthProblem }) => attribute(healthProblem, id, inputs.nodeId)),
     ...nodes.flatMap((node) => collectNodeProblems(node, commitIndex, inputs)),
     ...(own === null || isStoreFull ? [] : findStoreProblems(own.storeBytes, own.storeBytesMax)),
     ...findMissingConnections(settled),
   ];
+}
+
+/** Names the source of a peer's text about "this node", which would otherwise be read as the watched node. */
+function attribute(text: string, id: NodeId, watchedId: NodeId): string {
+  return id !== watchedId && /this node/i.test(text) ? `node ${id} reports: ${text}` : text;
+}
+
+/** Returns the problems of a node that is receiving the data, except those that end when it has caught up. */
+function collectProblemsWhileCatchingUp({ id, reachable, sample }: NodeView, atMs: number): string[] {
+  if (!reachable || sample === null) return [];
+  const { role, leader, healthProblem, certificateExpiryMs } = sample;
+  // Until a node has heard from the leader, its health problem only says what it is waiting for.
+  const reported = role === 'uninitialized' || leader === null ? [] : [healthProblem];
+  const report = { id, reason: '', reported, isRecovering: false, appliedIndex: null, certificateExpiryMs };
+  return [...reported, ...findNodeProblems(report, 0, atMs)];
 }
 
 function collectNodeProblems(node: DescribedNode, commitIndex: number, inputs: ViewInputs): string[] {

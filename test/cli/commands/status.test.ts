@@ -239,6 +239,18 @@ describe('raftkv status', () => {
     expect(output).not.toContain('member add');
   });
 
+  it.each([
+    [2, true],
+    [0, false],
+  ])('advises adding a waiting node only if there is a leader (leader: %i)', async (leader, isAdvised) => {
+    const reason = 'this node is not a member of a cluster yet; to add it: raftkv member add 3';
+    const { replica } = JSON.parse(replicaAnswer(3, { lifecycle: 'uninitialized', voters: [], commitIndex: 0 }));
+    const waiting = answer(3, 0, 0, { ready: false, reason, replica });
+    const { output } = await status([...[1, 2].map((id) => replicaAnswer(id, { voters: [1, 2], leader })), waiting]);
+    expect(output).toMatch(/^3 .* not a member /m);
+    expect(output.includes('raftkv member add 3')).toBe(isAdvised);
+  });
+
   it('does not read an unbounded response', async () => {
     expect((await status(['x'.repeat(300_000)])).output).toContain('unreachable: the response is too large');
   });

@@ -388,7 +388,7 @@ describe('a node', () => {
 
     it('does not bootstrap while an unknown member tries to connect, and reports that to the operator and its peers', () => {
       begin('uninitialized', { initialMembers: LIST });
-      for (const id of [7, 5, 7, 5, 7, 5]) membership.handleUnknownPeer(id);
+      for (const id of [7, 5, 7, 5, 7, 5]) membership.handleUnknownPeer(id, CLUSTER);
       listen();
       linkAll(3, 4);
       expect(persisted).toEqual([]);
@@ -397,7 +397,7 @@ describe('a node', () => {
       // The unknown node expires only after a long silence, and each attempt restarts the timer.
       for (let timeouts = 2; timeouts <= 100; timeouts++) {
         tick(timeouts * ELECTION_MS);
-        if (timeouts === 50) membership.handleUnknownPeer(5);
+        if (timeouts === 50) membership.handleUnknownPeer(5, CLUSTER);
       }
       tick(150 * ELECTION_MS);
       expect(persisted).toEqual([]);
@@ -407,7 +407,7 @@ describe('a node', () => {
 
     it('waits only briefly for an unknown node that does not retry, and names only some of many', () => {
       begin('uninitialized', { initialMembers: LIST });
-      for (let id = 100; id < 200; id++) membership.handleUnknownPeer(id);
+      for (let id = 100; id < 200; id++) membership.handleUnknownPeer(id, CLUSTER);
       listen();
       linkAll(3, 4);
       expect(nodesSent.at(-1)).toHaveLength(LIST.length + 16);
@@ -588,12 +588,12 @@ describe('a node', () => {
 
   it('reports unknown nodes that tried to connect until it has found a leader or is a member', () => {
     begin('recovering', { initialMembers: [SELF] });
-    membership.handleUnknownPeer(1);
+    membership.handleUnknownPeer(1, CLUSTER);
     expect(health.problem).toMatch(/^node 1 of this cluster is not in the configuration file/);
     core.leader = 3;
     expect(health.problem).toBe('');
     begin('normal', { term: 3 });
-    membership.handleUnknownPeer(9);
+    membership.handleUnknownPeer(9, CLUSTER);
     expect(health.problem).toBe('');
   });
 
@@ -619,13 +619,29 @@ describe('a node', () => {
     expect(onlyVoterNotes.splice(0)).toEqual([false]);
   });
 
+  it('does not blame its configuration file for an outage because a new node tries to connect', () => {
+    begin('normal', { term: 3 });
+    listen(10);
+    membership.handleUnknownPeer(9, '');
+    expect({ isIsolated: isIsolated(), problem: health.problem }).toEqual({ isIsolated: true, problem: '' });
+  });
+
+  it('does not blame a node started with --join once a peer shows that the cluster exists', () => {
+    begin('uninitialized', { initialMembers: [1, SELF, 5] });
+    linkUp(5, '');
+    membership.receive(5, news('uninitialized', []));
+    linkUp(1, CLUSTER);
+    membership.receive(1, news('normal', [1, SELF]));
+    expect(health.problem).toBe('node 1 belongs to a cluster: this node waits for its leader');
+  });
+
   it('becomes isolated after a long time without a leader, and then reports unknown nodes', () => {
     begin('normal', { term: 3 });
     listen(9);
-    membership.handleUnknownPeer(9);
+    membership.handleUnknownPeer(9, CLUSTER);
     expect([isIsolated(), health.problem]).toEqual([false, '']);
     listen(10);
-    membership.handleUnknownPeer(9);
+    membership.handleUnknownPeer(9, CLUSTER);
     expect(isIsolated()).toBe(true);
     expect(health.problem).toMatch(/^node 9 of this cluster is not in the configuration file/);
     core.leader = 1;

@@ -144,3 +144,47 @@ describe('a cluster view', () => {
     );
   });
 });
+
+describe('a cluster view with nodes that have no data', () => {
+  const listed = (...ids: number[]) => ids.map((id) => ({ id, ...addressOf(id) }));
+  const linked = (sample: NodeSample) => ({ isLinked: true, silentMs: 0, sample, problem: '' });
+  const emptyWith = (reason: string) =>
+    sampleWith({ role: 'uninitialized', leader: null, ready: false, reason, healthProblem: reason });
+  const noMembers = createVoterConfiguration([]);
+
+  it('does not advise adding a node while there is no leader', () => {
+    const own = sampleWith({ leader: null });
+    const peerOf = () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' });
+    expect(buildView({ own, peerOf, listedNodes: listed(4) }).warnings).toEqual([
+      'node 4 is not a member of the cluster',
+    ]);
+  });
+
+  it("does not present a peer's problem as that of the watched node", () => {
+    const samples = new Map([
+      [2, sampleWith({ leader: null })],
+      [3, emptyWith('node 2 belongs to a cluster: this node waits for its leader')],
+    ]);
+    const waiting = emptyWith('this node is not a member of a cluster yet; to add it: raftkv member add 5');
+    const peerOf = (id: number) => linked(samples.get(id) ?? waiting);
+    const view = buildView({ own: emptyWith(''), configuration: noMembers, listedNodes: listed(2, 3, 5), peerOf });
+    expect([...view.healthProblems, ...view.warnings]).toEqual([
+      'node 3 reports: node 2 belongs to a cluster: this node waits for its leader',
+    ]);
+  });
+
+  it('says why each peer is unreachable, unless the peer only does not know this node', () => {
+    const problems = ['', '', 'connection refused', 'refused by a peer (unknownPeer): node 1 is not a member', ''];
+    const peerOf = (id: number) => ({ isLinked: false, silentMs: 0, sample: null, problem: problems[id] ?? '' });
+    const view = buildView({ own: emptyWith(''), configuration: noMembers, listedNodes: listed(2, 3, 4), peerOf });
+    expect(view.healthProblems).toEqual(['node 2 is unreachable: connection refused']);
+  });
+
+  it.each([false, true])('reports the full disk of a node that is receiving the data (was a voter: %s)', (hadVote) => {
+    const healthProblem = 'the disk of node 2 is full';
+    const sample = sampleWith({ role: 'recovering', ready: false, reason: healthProblem, healthProblem });
+    const configuration = { ...createVoterConfiguration([1], [1, 2].map(detail)), learners: [2] };
+    const view = buildView({ configuration, hadVote: () => hadVote, peerOf: () => linked(sample) });
+    expect(view.healthProblems).toEqual([healthProblem]);
+  });
+});
