@@ -144,10 +144,22 @@ export async function registerService(store, name, address) {
 
 /** @param {RaftkvClient} store @param {string} name @param {AbortSignal} [signal] */
 export async function findServices(store, name, signal) {
-  const mirror = await store.follow(`service:${keyPart(name)}:`, { signal });
+  const getItems = guardItems(await store.follow(`service:${keyPart(name)}:`, { signal }));
+  return () => [...getItems().values()].map(({ value }) => value.toString());
+}
+
+/** @param {import('raftkv').Subscription} mirror */
+export function guardItems(mirror) {
+  let hasEnded = false;
+  const waitForEnd = async () => {
+    for await (const _changes of mirror);
+    hasEnded = true;
+  };
+  void waitForEnd();
   return () => {
-    if (mirror.status === 'denied') throw mirror.lastError;
-    return [...mirror.items.values()].map(({ value }) => value.toString());
+    // The status is also 'denied' while the client retries a refused login.
+    if (hasEnded && mirror.status === 'denied') throw mirror.lastError;
+    return mirror.items;
   };
 }
 
@@ -182,11 +194,9 @@ export function* validEntries(items, onInvalid) {
 /** @param {RaftkvClient} store @param {string} prefix */
 export async function openNearCache(store, prefix) {
   const mirror = await store.follow(prefix);
+  const getItems = guardItems(mirror);
   /** @param {string} key */
-  const get = (key) => {
-    if (mirror.status === 'denied') throw mirror.lastError;
-    return mirror.items.get(key)?.value.toString() ?? null;
-  };
+  const get = (key) => getItems().get(key)?.value.toString() ?? null;
   /** @param {string} key */
   const getNewest = (key) => mirror.current().then(() => get(key));
   return { get, getNewest };

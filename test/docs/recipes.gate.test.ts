@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type Client, connect, counter, type Lock, type TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
@@ -63,9 +64,19 @@ describe('after its subscription was denied', () => {
   it('followConfig rejects', () => expect(recipes.followConfig(denied, 'config', () => {})).rejects.toBe(lastError));
 
   it('the service list and the near cache throw instead of returning old values', async () => {
-    expect(await recipes.findServices(denied, 'api')).toThrow(lastError);
-    const cache = await recipes.openNearCache(denied, 'price:');
+    const [find, cache] = [await recipes.findServices(denied, 'api'), await recipes.openNearCache(denied, 'price:')];
+    await setImmediate();
+    expect(find).toThrow(lastError);
     expect(() => cache.get('price:tea')).toThrow(lastError);
+  });
+
+  it('they keep returning their values while the client retries a refused login', async () => {
+    const items = new Map([['a', { value: Buffer.from('x') }]]);
+    const retrying = { ...mirror, items, [Symbol.asyncIterator]: () => ({ next: () => new Promise(() => {}) }) };
+    const client = { follow: async () => retrying };
+    const [find, cache] = [await recipes.findServices(client, 'api'), await recipes.openNearCache(client, '')];
+    await setImmediate();
+    expect([find(), cache.get('a')]).toEqual([['x'], 'x']);
   });
 });
 
