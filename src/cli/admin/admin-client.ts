@@ -3,7 +3,7 @@ import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';
-import { findCertificateFlaw, findTlsMistake } from '../../client/nodes/socket.ts';
+import { findCertificateFlaw, findTlsMistake, isHangUp, openSocket, TLS_NOT_SET } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
@@ -20,7 +20,15 @@ import {
   switchLogin,
 } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
-import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure, TOO_OLD, UPGRADE_REMEDY } from './node-failure.ts';
+import {
+  type AdminAddress,
+  CERTIFICATE_REMEDY,
+  failureOf,
+  NOT_A_NODE,
+  NodeFailure,
+  TOO_OLD,
+  UPGRADE_REMEDY,
+} from './node-failure.ts';
 
 /**
  * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
@@ -29,6 +37,7 @@ import { type AdminAddress, failureOf, NOT_A_NODE, NodeFailure, TOO_OLD, UPGRADE
 
 /** Idle time before TCP keepalive probes start. A machine that disappears never closes its connections. */
 const KEEPALIVE_DELAY_MS = 10_000;
+const TLS_PROBE_TIMEOUT_MS = 1_000;
 /** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
 
@@ -146,8 +155,15 @@ export async function requestAdmin(
 
 async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
   const status = response.statusCode;
+  // Reading the body closes the socket, and its certificates with it.
+  const flaw = status === 403 ? findCertificateFlaw(response.socket) : null;
   const body = await readBody<FailureBody>(response, 'error').catch(() => null);
   if (body === null) return new NodeFailure('silent', `unexpected HTTP status ${status}: ${NOT_A_NODE}`, status);
+  // The admin port completes the handshake with any certificate, because health probes have none.
+  if (status === 403 && String(body.error).includes('certificate of an operator')) {
+    const error = flaw ?? body.error;
+    return new NodeFailure('ACCESS_REFUSED', error, status, { ...body, error, remedy: CERTIFICATE_REMEDY });
+  }
   // Only an admin port lists its paths.
   if (status === 404 && 'paths' in body) {
     const error = `${TOO_OLD}: ${body.error}`;
@@ -182,7 +198,13 @@ async function requestHttp(
     signal,
   };
   // Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why.
-  if (tls === null) return sendRequest(process.getBuiltinModule('node:http').request(options), post);
+  if (tls === null) {
+    return sendRequest(process.getBuiltinModule('node:http').request(options), post).catch(async (error: Error) => {
+      // A TLS port hangs up on plain text without an explanation. Every POST comes after a GET.
+      const requiresTls = post === undefined && isHangUp(error) && (await acceptsTls(node));
+      throw requiresTls ? new NodeFailure('TLS_REFUSED', TLS_NOT_SET) : error;
+    });
+  }
   const https = await import('node:https');
   return sendRequest(
     https.request({
@@ -192,6 +214,17 @@ async function requestHttp(
     }),
     post,
   );
+}
+
+/** Sends nothing after the handshake, so the server need not be trusted. */
+function acceptsTls({ host, adminPort: port }: AdminAddress): Promise<boolean> {
+  const socket = openSocket({ address: { host, port }, lookup: lookupHostOnce }, { rejectUnauthorized: false });
+  return new Promise<boolean>((resolve) => {
+    socket.once('secureConnect', () => resolve(true));
+    socket.on('error', () => resolve(false));
+    socket.once('close', () => resolve(false));
+    socket.setTimeout(TLS_PROBE_TIMEOUT_MS, () => resolve(false));
+  }).finally(() => socket.destroy());
 }
 
 /**
@@ -208,13 +241,7 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
 
 function sendRequest(tried: ClientRequest, post: string | undefined): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    tried.once('response', (response) => {
-      // The admin port completes the handshake with any certificate, because health probes have none.
-      const flaw = response.statusCode === 403 ? findCertificateFlaw(response.socket) : null;
-      if (flaw === null) return resolve(response);
-      reject(new NodeFailure('TLS_REFUSED', flaw));
-      tried.destroy();
-    });
+    tried.once('response', resolve);
     tried.on('error', (error) => {
       const mistake = tried.socket && findTlsMistake(tried.socket, error);
       if (mistake === null) return reject(error);

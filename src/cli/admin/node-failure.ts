@@ -20,6 +20,8 @@ export const NOT_A_NODE = 'the server is not a raftkv node';
 export const TOO_OLD = 'the node is too old for this command';
 export const UPGRADE_REMEDY =
   'Upgrade the cluster (docs/guides/upgrading.md), or use the raftkv command of its release.';
+export const CERTIFICATE_REMEDY =
+  'Set tls.clientCert and tls.clientKey to a valid operator certificate from a CA that the nodes trust (docs/guides/security.md).';
 /** The `cause` of a connection error if the handshake failed. Another node may still accept it. */
 export const TLS_REFUSED = 'TLS_REFUSED';
 
@@ -107,5 +109,9 @@ export function unreachableError(reasons: string, mistake?: Mistake, outage = OU
 
 /** @param outage applies if the failures show no mistake */
 export function allFailedError(failed: readonly FailedNode[], outage?: Explanation): RaftkvError {
+  if (failed.some(({ failure }) => failure.body?.remedy === CERTIFICATE_REMEDY)) {
+    const [summary] = MISTAKES.ACCESS_REFUSED;
+    return new RaftkvError('ACCESS_REFUSED', `${summary}:\n${formatFailures(failed)}`, CERTIFICATE_REMEDY);
+  }
   return unreachableError(formatFailures(failed), findMistake(failed), outage);
 }

@@ -11,7 +11,7 @@ import {
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
 import { CLIENT_AUTHENTICATION, HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
-import { hasPemCertificate, withTrustAnchors } from '../../base/trust-anchors.ts';
+import { certificatesInPem, hasPemCertificate, withTrustAnchors } from '../../base/trust-anchors.ts';
 import type { NodeAddress } from './greeting.ts';
 
 /** @param inspectsCertificate for a caller that does not retry, and so must explain the first hangup */
@@ -24,7 +24,7 @@ export function openSocket(
   if (tls === null) return connectTcp(target);
   const secureContext = tls.secureContext ?? secureContextOf(tls);
   const socket = connectTls({ ...tls, secureContext, ...serverNameOf(address, tls), ...target }, () => {
-    if (inspectsCertificate || hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket));
+    if (inspectsCertificate || hangUps.has(address)) certificateFlaws.set(socket, findCertificateFlaw(socket, tls.ca));
   });
   openings.set(socket, { atMs: systemClock.monotonicMs(), ca: tls.ca });
   return socket.once('close', () =>
@@ -53,8 +53,11 @@ function secureContextOf(tls: ConnectionOptions): SecureContext {
 /** Recorded after the handshake, because a closed socket has no certificates. */
 const certificateFlaws = new WeakMap<Socket, string | null>();
 
-/** Says why a node must reject the client's certificate. Null for a proxy, which may trust any CA. */
-export function findCertificateFlaw(socket: Socket): string | null {
+/**
+ * Says why a node must reject the client's certificate. Null for a proxy, which may trust any CA.
+ * @param ca CAs that the node may trust besides its own issuer, as it does during a CA rotation
+ */
+export function findCertificateFlaw(socket: Socket, ca: ConnectionOptions['ca'] = []): string | null {
   if (!(socket instanceof TLSSocket)) return null;
   const own = socket.getX509Certificate();
   // A server lists its signature algorithms only when it requests a certificate.
@@ -66,7 +69,8 @@ export function findCertificateFlaw(socket: Socket): string | null {
   const purposes: readonly string[] | undefined = own.keyUsage;
   if (purposes !== undefined && !purposes.includes(CLIENT_AUTHENTICATION))
     return `${rejected}, whose extended key usage lacks client authentication`;
-  if (!own.verify(new X509Certificate(issuerCertificate.raw).publicKey)) return `${rejected}, which is from another CA`;
+  const issuers = [new X509Certificate(issuerCertificate.raw), ...[ca].flat().flatMap(certificatesInPem)];
+  if (!issuers.some(({ publicKey }) => own.verify(publicKey))) return `${rejected}, which is from another CA`;
   // It may become valid in a moment, so this must not stop the client from retrying.
   const isEarly = Date.parse(own.validFrom) > systemClock.wallMs();
   return isEarly ? `the client certificate is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}` : null;
@@ -88,6 +92,8 @@ export const AMBIGUOUS_HANG_UP = 'the node does not accept the client certificat
 export function isHangUp(error: Error | null): boolean {
   return error === null || ['ECONNRESET', 'EPIPE'].includes(codeOf(error));
 }
+
+export const TLS_NOT_SET = 'the node requires TLS, but tls is not set';
 
 /** Where the user has configured the CA, and the client's certificate and key. */
 export interface TlsSettingNames {

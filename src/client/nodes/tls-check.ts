@@ -7,7 +7,7 @@ import type { Socket } from 'node:net';
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from './socket.ts';
+import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket, TLS_NOT_SET } from './socket.ts';
 
 export const TLS_REMEDY = 'Correct the TLS setting or the certificate that the error names (docs/guides/security.md).';
 
@@ -49,8 +49,7 @@ export class TlsCheck {
   /** Replaces a hangup with its cause, once the node has proven to require TLS. */
   diagnose(node: Endpoint, info: CloseInfo): CloseInfo {
     if (info.cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return info;
-    if (this.#tlsNodes.has(node))
-      return { ...info, cause: 'tls', message: `${node.label}: the node requires TLS, but tls is not set` };
+    if (this.#tlsNodes.has(node)) return { ...info, cause: 'tls', message: `${node.label}: ${TLS_NOT_SET}` };
     if (!this.#probes.has(node)) this.#probe(node);
     return info;
   }

@@ -125,6 +125,41 @@ describe.skipIf(!hasOpenssl)("the operator's certificate", () => {
   });
 });
 
+it.each(['status --wait 5', 'member list'])('`%s` is denied at once with a certificate of a new CA', async (line) => {
+  await serveNode('mutual');
+  await run('certs --new-authority');
+  await run('certs --renew');
+  const { stderr } = await run(line);
+  expect(stderr).toMatch(/from another CA.*ACCESS_REFUSED/s);
+  expect(stderr).not.toMatch(/Gave up|handshake|password/);
+});
+
+it('during a CA rotation, a certificate of the new CA is not blamed for hangups', async () => {
+  await run('certs --new-authority');
+  let hangUps = 0;
+  const node = createServer({ ...identityOf('node-2'), requestCert: true }, (socket) => {
+    hangUps++;
+    socket.on('error', () => {});
+    socket.resume().end();
+  });
+  onTestFinished(() => void node.close());
+  await once(node.listen(0, '127.0.0.1'), 'listening');
+  await run('certs --renew');
+  const client = clientOf((node.address() as AddressInfo).port, 300);
+  while (hangUps < 4) await expect(client.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+});
+
+it('`status` says that the nodes require TLS if the configuration lacks tls', async () => {
+  await serveNode('mutual');
+  writeFileSync(
+    'cluster.json',
+    JSON.stringify({ ...JSON.parse(readFileSync('cluster.json', 'utf8')), tls: undefined }),
+  );
+  const { stdout, stderr } = await run('status');
+  expect(stderr).toMatch(/the node requires TLS, but tls is not set.*TLS_REFUSED/s);
+  expect(stdout + stderr).not.toMatch(/connection lost|no leader/);
+});
+
 it('`status` says that nodes which have not restarted with tls do not use it', async () => {
   await serveNode('plain');
   const { stdout, stderr } = await run('status');
