@@ -28,10 +28,13 @@ export function requireOwnDirectory(config: Config, configFile: string, director
     .map(dirname)
     .find((each) => existsSync(join(each, 'ca.key')));
   // All nodes may have moved, so the certificates beside a configuration are its own unless another one fits them.
-  const hasOwnHosts =
-    (hasHostOf(config.nodes, directory) ?? true) ||
-    (hasSameCa(besideConfig) && !fitsAnyConfigIn(dirname(configFile), directory));
-  if (meant === undefined && hasOwnHosts && hasNameOf(config, directory)) return;
+  if (meant === undefined && hasNameOf(config, directory)) {
+    if (hasHostOf(config.nodes, directory) ?? true) return;
+    if (hasSameCa(besideConfig)) {
+      requireNoMatchingConfig(configFile, directory);
+      return;
+    }
+  }
   throw new RaftkvError(
     'CERTIFICATES_EXIST',
     `${directory} seems to belong to another cluster than ${configFile}; nothing was written`,
@@ -68,9 +71,19 @@ function isIssuedFor(certificate: X509Certificate, host: string): boolean {
   return LOCAL_HOSTS.includes(first.replace(/^(0:){7}/, '::'));
 }
 
-function fitsAnyConfigIn(configDirectory: string, directory: string): boolean {
+function requireNoMatchingConfig(configFile: string, directory: string): void {
+  const match = findMatchingConfig(dirname(configFile), directory);
+  if (match === undefined) return;
+  throw new RaftkvError(
+    'CERTIFICATES_EXIST',
+    `the certificates in ${directory} are for the hosts in ${match}, not those in ${configFile}; nothing was written`,
+    `If ${match} is an old copy of this cluster's configuration, pass --out certs. If it is another cluster's, pass --out with the directory of this cluster's ca.key, or with a new one.`,
+  );
+}
+
+function findMatchingConfig(configDirectory: string, directory: string): string | undefined {
   const names = readdirSync(configDirectory).filter((name) => name.endsWith('.json'));
-  return names.some((name) => {
+  return names.find((name) => {
     try {
       return hasHostOf(JSON.parse(readTextFile(join(configDirectory, name))).nodes, directory);
     } catch {

@@ -116,6 +116,15 @@ describe("with the cluster's own configuration", () => {
     expect(await certs('--renew')).toMatchObject({ code: 0 });
   });
 
+  it('names a backup of the configuration that has the old hosts, and the way forward', async () => {
+    configure('staging/cluster.old.json', 'staging', ON_THE_NODES, [1], 'db-1');
+    await certs('--renew', '--config', 'cluster.old.json', '--out', 'certs');
+    configure('staging/cluster.json', 'staging', ON_THE_NODES, [1], 'new-1');
+    const stderr = expect.stringMatching(/cluster\.old\.json.*--out certs/s);
+    expect(await certs('--renew')).toMatchObject({ code: 1, stderr });
+    expect(await certs('--renew', '--out', 'certs')).toMatchObject({ code: 0 });
+  });
+
   it('renews from elsewhere under any name of this machine', async () => {
     for (const host of ['::1', 'localhost', '127.0.0.1']) {
       const config = configure('deploy/cluster.json', 'staging', ON_THE_NODES, [1], host);
