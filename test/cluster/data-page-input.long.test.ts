@@ -120,6 +120,18 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
     await expect.poll(() => page.evaluate('location.hash')).toMatch(/walk:one:two:three:$/);
   });
 
+  it('shows Undo after a deletion without scrolling, in a low window', async () => {
+    const { page } = await open('value');
+    await page.setViewportSize({ width: 844, height: 340 });
+    await press(page, 'Delete');
+    await press(page, 'Delete item');
+    const undo = page.getByRole('button', { name: /^Undo/ });
+    await undo.waitFor();
+    await page.evaluate('scrollTo(0, 0)');
+    const box = await undo.boundingBox();
+    expect(box && box.y + box.height).toBeLessThanOrEqual(340);
+  });
+
   describe('a button that writes', () => {
     it.each([
       { width: 844, height: 340 },
