@@ -1,8 +1,11 @@
 """A raftkv client over HTTP, for Python 3.9 or later, using only the standard library.
 
 Copy this file into your project, or port it. docs/guides/other-languages.md explains the protocol.
-Keys and values are text. A failing node is skipped, also if it rejects the certificate or password. A call fails
-before its timeout only after it has tried every node, and most have rejected it.
+Keys and values are text. If a Node.js client has a `keyPrefix`, add it to your keys.
+
+A call tries the next node after a connection error, a 503, a 504, or three seconds without a response, and also if a
+node rejects the certificate or password. After its timeout, it raises NOT_DONE or OUTCOME_UNKNOWN. It fails earlier
+only after it has tried every node, and most have rejected it.
 
 Each write has a request ID, so it takes effect only once, however often it is resent.
 
@@ -138,6 +141,15 @@ class RaftkvError(Exception):
     """`code` is from docs/reference/errors.md. NOT_COMMITTED also has the failed `operation` and its `reason`.
 
     A failed write has its `request_id`, and a failed transaction has all of its `operations`.
+
+    These errors usually mean that the Store's arguments are wrong:
+
+    - The reason WRONG_CLUSTER: the addresses lead to another cluster than the one in `cluster`.
+    - NOT_DONE with "No node has ever responded": the cluster is down or, with the reason NOT_HTTP, `tls` is missing or
+      the port is the memcached port.
+    - MESSAGE_INVALID: the address is that of the admin port or another server, or a proxy has changed the path.
+    - TLS_REFUSED: the CA, a certificate or a host name is wrong, or the port has no TLS.
+    - ACCESS_REFUSED: the password is missing, wrong or ends in a newline, or the user lacks a permission.
     """
 
     request_id = operations = None
@@ -176,7 +188,10 @@ class Store:
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
 
     def keys(self, prefix=''):
-        """Yields the keys under the prefix, in byte order, a page at a time."""
+        """Yields the keys under the prefix, in byte order, a page at a time. An empty prefix matches every key.
+
+        Deleting the keys in a loop is not atomic, so stop the writers first.
+        """
         path = f'/items?prefix={quote(prefix, safe="")}&values=false'
         while path:
             page = json.loads(_expect(self._send('GET', path), 200).body)
@@ -184,7 +199,7 @@ class Store:
             path = page['next']
 
     def set(self, key, value, **options):
-        """Takes `request_id`, and `ttl` or `keepTtl`."""
+        """Takes `request_id`, and `ttl` or `keepTtl`. Without `keepTtl`, it replaces the item's TTL."""
         commit_options = {'request_id': options.pop('request_id')} if 'request_id' in options else {}
         self.commit([{'op': 'set', 'key': key, 'value': value, **options}], **commit_options)
 
@@ -222,6 +237,8 @@ class Store:
     def transact(self, keys, change):
         """Commits and returns the operations that change(*values) returns. Starts over if one of the keys changes.
 
+        `change` can run several times, so it must have no side effects.
+        The operations are those of docs/reference/http-api.md, "Transactions".
         After OUTCOME_UNKNOWN, retry with commit(error.operations, request_id=error.request_id).
         """
         deadline = time.monotonic() + self._timeout
@@ -244,6 +261,10 @@ class Store:
         `wait=0` tries once. If no node is usable, it retries for the store's `timeout`, regardless of `wait`, and
         raises a RaftkvError. A request that a failed node still holds may take the lock later, for its TTL.
         If the release fails, the block keeps its outcome and the lock expires.
+
+        A paused process can lose its lock without noticing. The yielded Lock's commit() then raises LOCK_LOST. For work
+        outside raftkv, check its is_held(), and pass on its fencing `token`.
+        Give each lock its own key, and take several locks in sorted key order to avoid a deadlock.
         """
         lock = self._acquire(key, ttl, value, time.monotonic() + wait)
         try:
@@ -296,6 +317,9 @@ class Store:
 
     def follow(self, prefix):
         """Yields a dict of the Items under the prefix, and a new one after each change. Waits through outages.
+
+        It never shows part of a transaction. When the stream ends or is idle for ten seconds, it switches nodes and
+        reloads all items. For a large prefix, a port should resume with Last-Event-ID instead.
 
         Logs a warning to the logger `raftkv` after each `timeout` without a response. Raises a RaftkvError for a wrong
         port, cluster, certificate or password.
