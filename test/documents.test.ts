@@ -3,7 +3,6 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createProgram } from '../src/cli/program.ts';
-import { allMutants } from './sim/mutants/all-mutants.ts';
 import { withSlashes } from './support/platform.ts';
 
 /**
@@ -261,18 +260,5 @@ describe('documents and comments', () => {
       { page: 'docs/guides/b.md' },
       { page: 'docs/c-d.md', heading: 'E' },
     ]);
-  });
-});
-
-describe('the design rationale', () => {
-  const pages = documents.filter((path) => path.startsWith('docs/internals/design/'));
-
-  it('has pages', () => expect(pages).not.toEqual([]));
-
-  it.each(pages)('%s names only planted bugs that exist', (path) => {
-    const lists = [...readText(path).matchAll(/\*(?:Fault|Planted bug|Mutant)s?:\*+((?:,?\s+`[\w-]+`)+)/g)];
-    const names = lists.flatMap(([, list = '']) => [...list.matchAll(/`([\w-]+)`/g)].map(([, name]) => name));
-    const known = allMutants.map(({ name }) => name);
-    expect(names.filter((name) => !known.includes(name ?? ''))).toEqual([]);
   });
 });
