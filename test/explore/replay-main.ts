@@ -5,11 +5,20 @@ import { FIXED, type Finding, KNOWN, listFindings, OPEN, readFinding } from './f
 import { replay } from './replay.ts';
 import { describeKnown, findHarm } from './triage.ts';
 
+const NOTES = `
+A finding of "clients" or "fleets" holds its whole program. The others name a seed and a commit, whose test/ runs
+against today's src/. Any change of timing can hide those, so their fix also needs a test or a planted bug. Delete such
+a file once its simulator no longer runs with the source.
+
+With --as-found, a finding of "clients" is compared with the releases in its "against" field. If those have the same
+bug, list a release with the fix instead.`;
+
 const command = new Command('npm run findings --')
   .description('Replay and classify saved findings. Fails if one is open, has returned, or has become worse.')
   .argument('[findings...]', '`open`, `known`, `fixed` or files (default: all)')
   .option('--as-found', 'test the source that had the problem, instead of the working tree', false)
   .option('--verbose', 'print the costs of each run of a program', false)
+  .addHelpText('after', NOTES)
   .parse();
 
 const FOLDERS = new Map(Object.entries({ open: OPEN, known: KNOWN, fixed: FIXED }));

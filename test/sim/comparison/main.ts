@@ -12,14 +12,26 @@ import { MEAN_COST_RATIO_MAX, meanCostRatios } from './costs.ts';
 import { bundleLibraries, REFERENCES } from './releases.ts';
 import { showRun } from './show-run.ts';
 
-/**
- * Compares the client with the released clients, on generated programs.
- *
- * npm run sim:clients -- --seeds 1000 [--from N] [--jobs J] [--stop-early]
- * npm run sim:clients -- --seed S[,S…]      reruns seeds, and shows the costs of each run
- *
- * `--candidate` and `--against` take `current`, versions and commits. `--against ''` checks only the promises.
- */
+const HELP = `Compares the client with the released clients, on generated programs.
+
+  npm run sim:clients -- --seeds 1000 [--from N] [--jobs J] [--stop-early]
+  npm run sim:clients -- --seed S[,S…]      reruns seeds, and shows the costs of each run
+
+--candidate and --against take "current", versions and commits. --against '' checks only the promises, and
+--against current tests for false alarms.
+
+A seed generates a program with its load and faults. Some programs hold thousands of locks, with short TTLs and holders
+that wait. A client's connections share its link, or each gets the full bandwidth, unless that is less than a packet
+per round trip. The seed fails, and prints the program, if the candidate:
+
+  breaks a promise   such as by returning a wrong value or letting two clients hold a lock
+  does not recover   a steady load with bandwidth to spare still fails three timeouts after a spike or outage
+  collapses          a rush of locks or transactions halves their goodput, stalls, or costs a held lock
+  regresses          a call fails that a release completes within 80% of the timeout, or takes over 500 ms and over
+                     twice as long as the release's slowest call (test/sim/comparison/rule.ts)
+
+Over all seeds, the geometric means of the time and byte ratios must not exceed ${MEAN_COST_RATIO_MAX}.`;
+
 const { values: options } = parseArgs({
   options: {
     seeds: { type: 'string', default: '1000' },
@@ -29,8 +41,13 @@ const { values: options } = parseArgs({
     candidate: { type: 'string', default: CURRENT },
     against: { type: 'string', default: REFERENCES.join() },
     'stop-early': { type: 'boolean', default: false },
+    help: { type: 'boolean', default: false },
   },
 });
+if (options.help) {
+  console.log(HELP);
+  process.exit(0);
+}
 
 const folder = temporaryFolder();
 const references = options.against.split(',').filter(Boolean);

@@ -10,14 +10,20 @@ import { runSeeds } from '../workers.ts';
 import { bundleFleetBuilds } from './builds.ts';
 import { loadFleets } from './run.ts';
 
-/**
- * Lets generated fleets of clients and nodes share one lock.
- *
- * npm run sim:fleets -- --seeds 1000 [--from N] [--jobs J]
- * npm run sim:fleets -- --seed S       reruns a seed, and shows each request and turn
- *
- * `--candidate` takes `current`, a version or a commit.
- */
+const HELP = `Lets generated fleets of clients and nodes share one lock.
+
+  npm run sim:fleets -- --seeds 1000 [--from N] [--jobs J]
+  npm run sim:fleets -- --seed S       reruns a seed, and shows each request and turn
+
+--candidate takes "current", a version or a commit.
+
+Two to ten clients of different kinds, releases and distances take one lock repeatedly. Nodes and clients run the
+candidate or the last release. Some clusters are upgraded during the run, and some of those are rolled back.
+
+A client starves if it gets no turn for ten seconds plus three rounds of the others' turns. No client that can queue
+may starve. test/sim/fleets/promise.ts leaves out the cases that the manual excludes for polling
+(docs/reference/memcached-protocol.md).`;
+
 const { values: options } = parseArgs({
   options: {
     seeds: { type: 'string', default: '1000' },
@@ -25,8 +31,13 @@ const { values: options } = parseArgs({
     jobs: { type: 'string', default: `${availableParallelism()}` },
     seed: { type: 'string' },
     candidate: { type: 'string', default: CURRENT },
+    help: { type: 'boolean', default: false },
   },
 });
+if (options.help) {
+  console.log(HELP);
+  process.exit(0);
+}
 
 const folder = temporaryFolder();
 const libraries = await bundleFleetBuilds(options.candidate, folder);
