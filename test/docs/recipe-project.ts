@@ -32,12 +32,15 @@ export const shutdownOf = (guide: string) => findIn(guide, /stop your server and
 
 /**
  * Returns the first JavaScript block under a heading, and the packages of its install command, if it has one. Changes
- * only the recipe's TTL or window, which must not end on a slow machine.
+ * only the recipe's TTL or window, which must not end on a slow machine. If the recipe takes its `keyv` from another
+ * section, the code starts with that setup.
  */
-export function readRecipe(heading: string, guide = CACHING_GUIDE) {
+export function readRecipe(heading: string, guide = CACHING_GUIDE): { packages: string[]; code: string } {
   const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
   const code = findIn(section, /^```js.*\n([\s\S]*?)^```$/m).replaceAll('60_000', '3_600_000');
-  return { packages: /^npm install (.*)$/m.exec(section)?.[1]?.split(' ') ?? [], code };
+  const setupHeading = /^Create `keyv` as for \[(.*?)\]/m.exec(section)?.[1];
+  const setup = setupHeading ? findIn(readRecipe(setupHeading, guide).code, /^([\s\S]*?)^const cache =/m) : '';
+  return { packages: /^npm install (.*)$/m.exec(section)?.[1]?.split(' ') ?? [], code: setup + code };
 }
 
 export async function createProject(packages: readonly string[], skip: TestContext['skip']): Promise<string> {

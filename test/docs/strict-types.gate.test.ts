@@ -21,16 +21,30 @@ const INSTALLED = [
 /** recipe-failures.long.test.ts installs these, and compiles their recipes with their real types. */
 const NOT_INSTALLED = ['@nestjs/cache-manager', 'cache-manager', 'cacheable', 'got'];
 
+/** The functions of examples/recipes.js that the guides call without showing them. */
+const CALLED_RECIPES = [
+  'changeCached',
+  'createSession',
+  'findServices',
+  'logOutEverywhere',
+  'openNearCache',
+  'placeOrder',
+  'readCached',
+  'readSession',
+  'registerService',
+  'runEveryPeriod',
+  'saveUser',
+];
+
 const DECLARATIONS = `
   ${NOT_INSTALLED.map((name) => `declare module '${name}';`).join('\n')}
-  ${['changeCached', 'openNearCache', 'readCached', 'runEveryPeriod']
-    .map((name) => `declare const ${name}: typeof import('./recipes.js').${name};`)
-    .join('\n')}
+  ${CALLED_RECIPES.map((name) => `declare const ${name}: typeof import('./recipes.js').${name};`).join('\n')}
   declare const hostname: typeof import('node:os').hostname;
   declare const randomUUID: typeof import('node:crypto').randomUUID;
   declare const readFileSync: typeof import('node:fs').readFileSync;
   declare const sleep: typeof import('node:timers/promises').setTimeout;
-  declare const SESSION_SECONDS: number, sessions: object, fastifyCookie: object, fastifySession: object;
+  declare const keyv: import('keyv').Keyv;
+  declare const sessions: object, fastifyCookie: object, fastifySession: object;
   declare const app: { register(plugin: object, options?: object): Promise<void> };
   declare function afterAll(hook: () => unknown): void;
   declare function beforeAll(hook: () => unknown, timeoutMs: number): void;
