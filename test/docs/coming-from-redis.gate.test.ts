@@ -7,10 +7,14 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { RaftkvClient, TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 
-/** Runs the code of docs/guides/coming-from-redis.md with the built library. */
+/** Runs the code of docs/guides/coming-from-redis.md, and the idempotency keys that it links to, with the built library. */
 
 const LIBRARY = new URL('../../dist/library.js', import.meta.url).href;
-const page = readFileSync(new URL('../../docs/guides/coming-from-redis.md', import.meta.url), 'utf8');
+const readGuide = (name: string) => readFileSync(new URL(`../../docs/guides/${name}.md`, import.meta.url), 'utf8');
+const idempotencyKeys = readGuide('transactions')
+  .split(/^## /m)
+  .find((text) => text.startsWith('Idempotency keys\n'));
+const page = `${readGuide('coming-from-redis')}\n${idempotencyKeys}`;
 const blocks = [...page.matchAll(/^```js\n([\s\S]*?)^```$/gm)].map(([, block]) => block);
 const code = `import { connect } from 'raftkv';\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stringify(LIBRARY));
 
