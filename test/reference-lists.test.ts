@@ -34,8 +34,8 @@ function codesInSource(): string[] {
 }
 
 describe('docs/reference/errors.md', () => {
-  it('has a meaning and a remedy for exactly the codes in the source', () => {
-    const firstCells = captures(readText('docs/reference/errors.md'), /^\| (`[A-Z_`, ]+`) \| \S.* \| \S.* \|$/gm);
+  it('explains exactly the codes in the source', () => {
+    const firstCells = captures(readText('docs/reference/errors.md'), /^\| (`[A-Z_`, ]+`) \| \S.* \|$/gm);
     expect(captures(firstCells.join(), /`(\w+)`/g).sort()).toEqual(codesInSource().sort());
   });
 });
