@@ -61,7 +61,8 @@ it('undoes a flush from the archive in two runs with an interruption, and restor
   cluster.resume(1);
   const interrupted = await first.result;
   const restored = await countItems();
-  expect(interrupted).toEqual({ code: 1, output: expect.stringContaining('The undo is incomplete') });
+  expect(first.child.signalCode).toBe('SIGINT');
+  expect(interrupted.output).toContain('The undo is incomplete');
   expect(interrupted.output).toContain(`Restored ${restored.toLocaleString('en-US')} items`);
   const second = await paste(interrupted.output, 'To finish');
   expect(second).toContain(`Already in the earlier state: ${restored.toLocaleString('en-US')} items`);
