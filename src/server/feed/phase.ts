@@ -39,8 +39,15 @@ export function describeNode({ membership, isReachable, role }: Observation): No
 }
 
 export function describeNodeInView(node: NodeView, view: ViewOfMembers): NodeDescription {
-  const role = node.sample?.role ?? null;
-  return describeNode({ membership: membershipInView(node.id, view), isReachable: node.reachable, role });
+  const membership = membershipInView(node.id, view);
+  const role = membership === 'unknown' && mayBeNew(node, view) ? 'uninitialized' : node.sample?.role;
+  return describeNode({ membership, isReachable: node.reachable, role: role ?? null });
+}
+
+/** Until a peer lists it as a member, a node that was just added cannot tell that from having lost its disk. */
+function mayBeNew({ id, sample }: NodeView, { seenBy, nodes }: ViewOfMembers): boolean {
+  const isPeerRecovering = nodes.some((peer) => peer.id !== id && peer.reachable && peer.sample?.role === 'recovering');
+  return id === seenBy && sample?.role === 'recovering' && !isPeerRecovering;
 }
 
 /** Whether a node is new or has lost its data, so that it may not know the current members. */
@@ -62,6 +69,8 @@ type ViewOfMembers = Pick<ClusterView, 'seenBy' | 'voters' | 'learners' | 'joini
 export function membershipInView(id: number, view: ViewOfMembers): Membership {
   const { seenBy, nodes } = view;
   const own = nodes.find((node) => node.id === seenBy)?.sample ?? null;
+  // Under a leader, a node without data is a learner, also while it is saving its promotion.
+  if (id === seenBy && own?.leader && lacksData(own.role)) return 'learner';
   // While a voter is being demoted, it is listed only as joining.
   const members = { voters: view.voters, learners: [...view.learners, ...view.joining] };
   const known = membershipIn(id, members);

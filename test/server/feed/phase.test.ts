@@ -22,6 +22,13 @@ it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
     [leader, empty],
     ['leader', 'learner'],
   ],
+  [
+    'a new node, by itself, before it has heard from a peer',
+    { seenBy: 2, voters: [] },
+    [gone, { sample: sampleWith({ role: 'recovering', leader: null, peersConnected: [] }) }],
+    ['not connected', 'waiting to join'],
+  ],
+  ['a new node, by itself, while its promotion is saved', { seenBy: 2 }, [leader, empty], ['leader', 'learner']],
   ['a voter that lost its data', {}, [leader, empty], ['leader', 'recovering']],
   ['a member that is down', {}, [leader, gone], ['leader', 'unreachable']],
   [
