@@ -27,7 +27,10 @@ export interface LayoutOptions {
 /** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
 const STORE_MANAGED = '%/';
 
-/** Keeps all items in `namespace`, under the names that Keyv 6 would give them. Lists and clears those that pass `filter`. */
+/**
+ * Keeps all items in `namespace`, under the names that Keyv 6 would give them. Lists and clears those that pass
+ * `filter`.
+ */
 export function fixedLayout(
   items: Keyspace,
   namespace: string,

@@ -57,7 +57,9 @@ interface Policy {
   readonly limit?: unknown;
 }
 
-/** For the default counters of a client, by prefix: the store that was initialized for them, or null if several were. */
+/**
+ * For the default counters of a client, by prefix: the store that was initialized for them, or null if several were.
+ */
 const ownersByClient = new WeakMap<Client, Map<string, RateLimitStore | null>>();
 
 function sectionOf({ windowMs, limit }: Policy): string {

@@ -4,8 +4,8 @@ import { systemClock } from './clock.ts';
 
 /**
  * Lets an intermediate CA be a trust anchor. OpenSSL wants every chain to end in a self-signed root, but trusting a
- * company's root also admits the certificates of all other CAs below it. Node.js's `allowPartialTrustChain` has no effect
- * on servers, so the intermediate is marked as trusted in the way that `openssl x509 -addtrust` does it.
+ * company's root also admits the certificates of all other CAs below it. Node.js's `allowPartialTrustChain` has no
+ * effect on servers, so the intermediate is marked as trusted in the way that `openssl x509 -addtrust` does it.
  */
 
 const CERTIFICATE_PATTERN = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
@@ -32,7 +32,9 @@ export function isIntermediateAnchor(certificate: X509Certificate, trusted: read
   return certificate.ca && !trusted.some((issuer) => hasSigned(issuer, certificate));
 }
 
-/** Returns options with which a chain may end at any intermediate anchor in `ca`. Other certificates stay as they are. */
+/**
+ * Returns options with which a chain may end at any intermediate anchor in `ca`. Other certificates stay as they are.
+ */
 export function withTrustAnchors<Options extends Pick<SecureContextOptions, 'ca'>>(options: Options): Options {
   const sources = [options.ca ?? []].flat();
   // Node.js has the better error message for a value of the wrong type.

@@ -105,7 +105,9 @@ export function checkOptions(options: unknown, rules: Rules, code: ErrorCode = '
   }
 }
 
-/** False for arrays, and for dates, promises, signals and other built-in objects, whose content is not in properties. */
+/**
+ * False for arrays, and for dates, promises, signals and other built-in objects, whose content is not in properties.
+ */
 function isOptionsObject(value: unknown): value is object {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
   if (value.constructor === Object || Object.prototype.toString.call(value) === '[object Object]') return true;

@@ -16,8 +16,8 @@ const LINE_END = /\r\n|\n|\r/;
 /** Whichever of the usual markers an operator disables a login with, the line must not remain a login. */
 const COMMENT_MARKER = /^\s*(?:#|;|\/\/)/;
 /**
- * What other password files have in place of the password. Taken literally, the hash would log in and the password would
- * not. Each pattern needs more than a prefix, because `$1$money` is a possible password.
+ * What other password files have in place of the password. Taken literally, the hash would log in and the password
+ * would not. Each pattern needs more than a prefix, because `$1$money` is a possible password.
  */
 const HASH_PATTERNS = [
   // The crypt formats of htpasswd, /etc/shadow and Mosquitto, and PHC strings.

@@ -1,6 +1,8 @@
 import { editDistance } from '../base/errors.ts';
 
-/** One letter turns a shorter name into another meaningful one: `TLS_CA` into `TLS_CN`, or `CLUSTER` into `CLUSTERS`. */
+/**
+ * One letter turns a shorter name into another meaningful one: `TLS_CA` into `TLS_CN`, or `CLUSTER` into `CLUSTERS`.
+ */
 const TYPO_NAME_LENGTH_MIN = 8;
 
 /**

@@ -7,7 +7,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { RaftkvClient, TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 
-/** Runs the code of docs/guides/coming-from-redis.md, and the idempotency keys that it links to, with the built library. */
+/**
+ * Runs the code of docs/guides/coming-from-redis.md, and the idempotency keys that it links to, with the built library.
+ */
 
 const LIBRARY = new URL('../../dist/library.js', import.meta.url).href;
 const readGuide = (name: string) => readFileSync(new URL(`../../docs/guides/${name}.md`, import.meta.url), 'utf8');

@@ -45,7 +45,10 @@ export interface ClientTarget {
 /** Passes on a file that was found in the working directory. Unlike RAFTKV_CONFIG, it yields to every other choice. */
 const OUTER_CONFIG_VARIABLE = 'RAFTKV_OUTER_CONFIG';
 
-/** @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID; see `requireOneCluster` */
+/**
+ * @throws UsageError; RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID, TLS_INVALID, AUTH_FILE_INVALID; see
+ * `requireOneCluster`
+ */
 export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
   const { invocation } = options;
   const source = selectApplicationSource(options);

@@ -19,7 +19,9 @@ import { readClusterId } from './cluster-check.ts';
 import { mistakeOf } from './node-failure.ts';
 import { connectServer, readStats, type ServerAccess } from './text-connection.ts';
 
-/** Stops a command whose environment names one cluster, and whose working directory has the configuration of another. */
+/**
+ * Stops a command whose environment names one cluster, and whose working directory has the configuration of another.
+ */
 
 /** How long the nodes of each side may take to identify themselves. */
 const IDENTIFY_MS_MAX = 3_000;

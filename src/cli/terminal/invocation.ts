@@ -5,7 +5,9 @@ export interface Invocation {
   /** Whether `config` comes from the command line, and not from a variable. */
   readonly hasConfigOption?: boolean;
   readonly isJson?: boolean;
-  /** Set for the commands whose exit code 1 is a result: the no of `cli`, or the code of the command that `lock` ran. */
+  /**
+   * Set for the commands whose exit code 1 is a result: the no of `cli`, or the code of the command that `lock` ran.
+   */
   readonly hasDetailedExitCodes?: boolean;
   /** Set for a `cli` whose exit code may become that of an enclosing `raftkv lock`; see `exitCodeUnderLock`. */
   readonly isUnderLock?: boolean;

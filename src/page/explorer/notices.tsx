@@ -33,8 +33,8 @@ export function ReadProblem({ polled: { state, why, last }, retry, readable = []
 }
 
 /**
- * Has its own row of the layout, so that nothing stays hidden under it. The status element always exists, because screen
- * readers announce only changes to it.
+ * Has its own row of the layout, so that nothing stays hidden under it. The status element always exists, because
+ * screen readers announce only changes to it.
  */
 export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { stopWaiting: () => void }) {
   const { status, form } = view;

@@ -27,7 +27,9 @@ interface Deletion {
 
 /** One lesson. Its text matches docs/internals/raft-lessons.md. */
 export interface Lesson {
-  /** Names the lesson in links, so it changes whenever the cluster of a step does, or a link would replay another run. */
+  /**
+   * Names the lesson in links, so it changes whenever the cluster of a step does, or a link would replay another run.
+   */
   readonly id: string;
   readonly title: string;
   readonly question: string;

@@ -35,7 +35,10 @@ const COMPLETIONS_MAX = 100;
 /** Timeout for fetching keys during tab completion. Kept short because the user is waiting. */
 const COMPLETION_TIMEOUT_MS = 1_000;
 
-/** Runs the commands in `input` in order, continuing after errors, but not after a signal. Returns the highest exit code. */
+/**
+ * Runs the commands in `input` in order, continuing after errors, but not after a signal. Returns the highest exit
+ * code.
+ */
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;

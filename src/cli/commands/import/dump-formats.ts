@@ -104,7 +104,9 @@ function describeConsulKeys(entries: readonly Fields[]): string {
   return describeKeys([...new Set(entries.map(({ key }) => String(toScalar(key))))]);
 }
 
-/** An imported lock would have no holder to release it. Only the HTTP API has sessions; an export has just the flags. */
+/**
+ * An imported lock would have no holder to release it. Only the HTTP API has sessions; an export has just the flags.
+ */
 function rejectConsulLocks(entries: readonly Fields[]): void {
   const held = entries.filter(({ session }) => Boolean(session));
   if (held.length > 0)

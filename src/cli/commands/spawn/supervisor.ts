@@ -9,8 +9,8 @@ import {
 } from '../../../node/messages.ts';
 
 /**
- * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster, or
- * that refuses to expose or overlook data, is not restarted.
+ * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster,
+ * or that refuses to expose or overlook data, is not restarted.
  *
  *   fork → running → exited → backoff → fork …
  *                  ↘ stop command → exited, or SIGKILL after a timeout
