@@ -6,8 +6,8 @@ import { loadPlayer, type Player, transcriptText } from '../page/lesson/player.t
 import { root } from '../sim/mutants/patched.ts';
 
 /**
- * The Raft lessons and reference describe experiments: delete a line of source, and see how a transcript changes. This
- * test runs them. Each has this form, followed by the line and a diff of the affected commands' output:
+ * The Raft lessons describe experiments: delete a line of source, and see how a transcript changes. This test runs
+ * them. Each has this form, followed by the line and a diff of the affected commands' output:
  *
  *   Delete this line of `FILE: FUNCTION`, and play `TRANSCRIPT` again:
  *
@@ -16,8 +16,7 @@ import { root } from '../sim/mutants/patched.ts';
 const EXPERIMENT =
   /(?:Delete|Change) this line of `(?<file>[\w./-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```(?:ts\n|diff\n-)(?<line>.+)\n(?:\+(?<replacement>.+)\n)?```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
 
-const pages = ['docs/internals/raft-lessons.md', 'docs/internals/raft-reference.md'];
-const text = pages.map((page) => readFileSync(join(root, page), 'utf8')).join('\n');
+const text = readFileSync(join(root, 'docs/internals/raft-lessons.md'), 'utf8');
 const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
   const { file = '', within = '', transcript = '', line = '', replacement = '', diff = '' } = groups;
   return { file, within, transcript, line, replacement, diff };
@@ -31,7 +30,7 @@ function stepsOf(player: Player, transcript: string, without = 0): { command: st
   });
 }
 
-describe('the experiments in the Raft docs', () => {
+describe('the experiments in the Raft lessons', () => {
   let whole: Player;
   beforeAll(async () => {
     whole = await loadPlayer();
@@ -40,7 +39,7 @@ describe('the experiments in the Raft docs', () => {
   it('are all found', () => {
     expect(experiments).toHaveLength(text.split(' this line of').length - 1);
     const ofLessons = whole.lessons.map((lesson) => lesson.delete);
-    expect(experiments.slice(0, ofLessons.length)).toMatchObject(ofLessons);
+    expect(experiments).toMatchObject(ofLessons);
   });
 
   it.each(experiments)(
