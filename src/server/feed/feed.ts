@@ -20,6 +20,7 @@ import { buildClusterView, type ListedNode, listNodeIds, type PeerState } from '
 /**
  * The cluster feed: any node can publish views of the whole cluster to its watchers, such as the live page and `raftkv
  * top`. A node without watchers requests no samples and only records a small summary of its own recent past.
+ * Samples travel over the peer connections, because other admin ports may be unreachable or require a certificate.
  *
  *   a watcher connects, a second passes, or the cluster changes
  *     └─▶ request samples from all peers ─▶ all respond, or 100 ms pass ─▶ publish one view to all watchers
