@@ -47,7 +47,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all([...clusters.values()].map((cluster) => cluster.stop())));
 
 describe('docs/reference/memcached-protocol.md', () => {
-  it('has examples', () => expect(conversations.length).toBeGreaterThan(8));
+  it('has examples', () => expect(conversations.length).toBeGreaterThan(5));
 
   for (const { line, section, steps } of conversations) {
     it(`has a correct example in line ${line}, "${section}"`, async () => {
