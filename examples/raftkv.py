@@ -164,6 +164,45 @@ class RaftkvError(Exception):
 
 
 class Store:
+    """A client of one cluster. For example, with a Store named `store`:
+
+        store.set('draft:1', 'a')
+        store.set('draft:2', 'b')
+        print(list(store.keys('draft:')))  # ['draft:1', 'draft:2']
+
+        for key in store.keys('draft:'):  # an empty prefix would match every key
+            store.delete(key)
+        print(list(store.keys('draft:')))  # []
+
+        store.sum('visits', 5)  # creates the counter, which Node.js shares through incr and get
+        print(store.sum('visits', -2))  # 3
+        store.delete('visits')
+
+        def buy(name):
+            def change(seats):
+                if int(seats) == 0:
+                    return []
+                return [{'op': 'decr', 'key': 'seats'}, {'op': 'add', 'key': f'order:{name}', 'value': 'paid'}]
+            return 'sold' if store.transact(['seats'], change) else 'sold out'
+
+        store.set('seats', '1')
+        print(buy('ada'))  # sold
+        print(buy('grace'))  # sold out
+
+        store.set('session:42', 'ada', ttl=3600)
+        store.transact(
+            ['session:42'], lambda name: [{'op': 'set', 'key': 'session:42', 'value': name.title(), 'keepTtl': True}]
+        )
+        print(store.get('session:42').value)  # Ada
+
+        store.set('config:color', 'blue')
+        for items in store.follow('config:'):
+            if items['config:color'].value == 'green':
+                break
+            store.set('config:color', 'green')
+        print(items['config:color'].value)  # green
+    """
+
     def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, cluster=None):
         """`nodes` lists each node's 'host:httpPort' or URL, and `tls` is an ssl.SSLContext. `timeout` is in seconds.
 

@@ -8,14 +8,13 @@ import { text as readText } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
-import { hasPython, runPython } from '../support/python.ts';
 
 function testedBlocks(page: string): string[] {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8');
   return Array.from(text.matchAll(/^```\w+ tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
 }
 
-const [curlLoop = '', pythonLoop = '', claimScript = '', getScript = ''] = testedBlocks('guides/other-languages.md');
+const [curlLoop = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
 
@@ -31,9 +30,7 @@ afterAll(() => cluster?.stop());
 
 /** Puts `ports` in place of the page's, and lengthens the timeouts for a slow machine. */
 const adapt = (code: string, ports: readonly number[]): string =>
-  code
-    .replace(/1521([123])\b/g, (_, id: string) => `${ports[Number(id) - 1]}`)
-    .replace(/(-m |timeout=)3\b/g, (_, option) => `${option}60`);
+  code.replace(/1521([123])\b/g, (_, id: string) => `${ports[Number(id) - 1]}`).replace(/-m 3\b/g, '-m 60');
 
 /** Runs a script without its pauses, and provides `uuidgen`, which not every machine has. */
 function run(script: string, ports: readonly number[], ...words: string[]) {
@@ -97,37 +94,6 @@ describe.skipIf(!hasCurl)('the retry loop in curl', () => {
   });
 });
 
-describe.skipIf(!hasPython)('the retry loop in Python', () => {
-  const python = (ports: readonly number[], more = '') => {
-    const prelude = `import os, time\nos.environ['no_proxy'], time.sleep = '*', lambda _: None`;
-    return runPython(`${prelude}\n${adapt(pythonLoop, ports)}${more}`, cluster.folder);
-  };
-
-  it('counts once through a lost response and a node that is down', async () => {
-    const before = await visits();
-    const { stdout } = await python([await startLossyProxy(), closedPort(), ...httpPorts.slice(2)]);
-    expect([stdout, await visits()]).toEqual([`['${before + 1}']\n`, before + 1]);
-  });
-
-  it('closes the connection of a copy before it sends the next', async () => {
-    const { port, requests } = await startSilentNode();
-    const prelude = `import os, time\nos.environ['no_proxy'], time.sleep = '*', input`;
-    void runPython(`${prelude}\n${adapt(pythonLoop.replace('timeout=3', 'timeout=0.2'), [port])}`, cluster.folder);
-    await expect.poll(() => requests).toHaveLength(1);
-  });
-
-  it('raises a final error', async () => {
-    const failing = python(httpPorts, `commit([{'op': 'incr', 'key': 'missing'}])`);
-    await expect(failing).rejects.toThrow(/HTTP Error 409: Conflict\n$/);
-  });
-
-  it('reports an unknown outcome if every response is lost', async () => {
-    const before = await visits();
-    await expect(python(Array(3).fill(await startLossyProxy()))).rejects.toThrow(/\nTimeoutError: .*may have been/);
-    expect(await visits()).toBe(before + 1);
-  });
-});
-
 describe.skipIf(!hasCurl)('the script that claims a job', () => {
   it('has one winner among concurrent workers', async () => {
     const statuses = await Promise.all(['a', 'b', 'c', 'd'].map((owner) => claim('raced', owner)));
@@ -154,15 +120,4 @@ describe.skipIf(!hasCurl)('the script that claims a job', () => {
     expect(await claim('unknown', 'a', [await startLossyProxy(), closedPort(), closedPort(1)])).toBe(2);
     expect([await claim('unknown', 'b'), await claim('unknown', 'a')]).toEqual([1, 0]);
   });
-});
-
-it.skipIf(!hasCurl)('the script that reads an item tells a missing item from a wrong address', async () => {
-  const base = `http://127.0.0.1:${httpPorts[0]}`;
-  await fetch(`${base}/items/credit`, { method: 'PUT', body: '7' });
-  for (const url of [base, `${base}/`]) {
-    expect(await run(getScript, [], url, 'credit')).toMatchObject({ status: 0, stdout: '7\n' });
-    expect(await run(getScript, [], url, 'none')).toMatchObject({ status: 1 });
-  }
-  for (const url of [`${base}/kv`, `http://127.0.0.1:${cluster.node(1).adminPort}`])
-    expect(await run(getScript, [], url, 'credit')).toMatchObject({ status: 2 });
 });

@@ -41,11 +41,7 @@ const examples = [...text.matchAll(/^```console played\n([\s\S]*?)^```$/gm)].map
   steps: stepsIn(fence),
 }));
 
-const PROGRAMS: Readonly<Record<string, readonly string[]>> = {
-  python: ['python3', '-c'],
-  js: [process.execPath, '--input-type=module', '--eval'],
-};
-const programs = [...text.matchAll(/^```(python|js) played\n([\s\S]*?)^```$/gm)];
+const programs = [...text.matchAll(/^```js played\n([\s\S]*?)^```$/gm)];
 
 const withPorts = (code: string) =>
   code.replace(/1521([123])\b/g, (_, id: string) => `${cluster.node(Number(id)).httpPort}`);
@@ -72,11 +68,10 @@ describe('docs/reference/http-api.md', () => {
     });
   }
 
-  for (const [, kind = '', code = ''] of programs) {
-    const [program = '', ...flags] = PROGRAMS[kind] ?? [];
-    it.skipIf(spawnSync(program, ['--version']).error !== undefined)(`has a working ${kind} example`, async () => {
-      const { stdout } = await run(program, [...flags, withPorts(code)]);
-      const printed = [...code.matchAll(/(?:print|log)\(.*(?:#|\/\/) (.+)$/gm)].map(([, line]) => `${line}\n`);
+  for (const [, code = ''] of programs) {
+    it('has a working JavaScript example', async () => {
+      const { stdout } = await run(process.execPath, ['--input-type=module', '--eval', withPorts(code)]);
+      const printed = [...code.matchAll(/log\(.*\/\/ (.+)$/gm)].map(([, line]) => `${line}\n`);
       expect(stdout).toBe(printed.join(''));
     });
   }

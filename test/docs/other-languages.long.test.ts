@@ -15,6 +15,8 @@ const guide = readFileSync(join(root, 'docs/guides/other-languages.md'), 'utf8')
 const [plainConnection = '', secureConnection = '', ...examples] = [
   ...guide.matchAll(/^```python played\n([\s\S]*?)^```$/gm),
 ].map(([, code = '']) => code);
+const client = readFileSync(join(root, 'examples/raftkv.py'), 'utf8');
+const [, docstringExamples = ''] = /^class Store:\n.*\n([\s\S]*?)^ {4}"""$/m.exec(client) ?? [];
 
 const KILLS = 10;
 const TIMEOUT_SECONDS = 120;
@@ -65,7 +67,7 @@ function python(code: string) {
 }
 
 async function runGuide(): Promise<void> {
-  const code = examples.join('');
+  const code = examples.join('') + docstringExamples.replace(/^ {8}/gm, '');
   const printed = [...code.matchAll(/print\(.* # (.+)$/gm)].map(([, line]) => `${line}\n`);
   expect(await python(code)).toEqual({ stdout: printed.join(''), stderr: '' });
   expect((await newClient().getItem('session:42'))?.ttlSeconds).toBeGreaterThan(0);
@@ -74,7 +76,7 @@ async function runGuide(): Promise<void> {
 describe.skipIf(!hasPython)('Python', () => {
   useCluster(false);
 
-  it('runs the examples of the guide', runGuide);
+  it('runs the examples of the guide and the docstring', runGuide);
 
   it('holds a lock that Node.js and undo recognize, and cannot write after losing it', async () => {
     const store = newClient();
@@ -189,7 +191,7 @@ async function killNodes(): Promise<void> {
 describe.skipIf(!hasPython)('Python with TLS and passwords', () => {
   useCluster(true);
 
-  it('runs the examples of the guide', runGuide);
+  it('runs the examples of the guide and the docstring', runGuide);
 
   it.each([
     ['ACCESS_REFUSED', `tls=tls, user='${USER}', password='wrong'`],
