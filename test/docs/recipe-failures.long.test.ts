@@ -56,23 +56,23 @@ async function startInstances(
   const start = (text: string, timeoutMs: number) =>
     startApplication(folder, { code: text, shutdown }, clientOptions(context, timeoutMs));
   // A recipe's sample calls could exceed the short timeout.
-  const withoutCalls = code.replace(/^await (users|cache|storage)\..*$/gm, '');
+  const withoutCalls = code.replace(/^await (keyv|cache|storage)\..*$/gm, '');
   return { patient: await start(code, PATIENCE_MS), impatient: await start(withoutCalls, OUTAGE_TIMEOUT_MS) };
 }
 
 it.for([5, 6])('Keyv %i rejects failed calls, recovers and exits', async (major, context) => {
   const { patient, impatient } = await startInstances(context, [`keyv@${major}`], readRecipe('Keyv'));
-  expect.soft(await patient.evaluate(`users.set('large', ${TOO_LARGE})`)).toEqual(REFUSED);
-  expect(await patient.evaluate("users.get('42')")).toEqual({ value: { name: 'Ada' } });
+  expect.soft(await patient.evaluate(`keyv.set('large', ${TOO_LARGE})`)).toEqual(REFUSED);
+  expect(await patient.evaluate("keyv.get('42')")).toEqual({ value: { name: 'Ada' } });
   await patient.evaluate("readUser('7', async () => 'first')");
   expect(await patient.evaluate("readUser('7', async () => 'second')")).toEqual({ value: 'first' });
   await duringOutage(cluster, async () => {
     for (const call of ["get('42')", "set('43', 'Grace')", "delete('42')", "deleteMany(['42'])", 'clear()'])
-      expect.soft(await impatient.evaluate(`users.${call}`), call).toEqual(UNAVAILABLE);
+      expect.soft(await impatient.evaluate(`keyv.${call}`), call).toEqual(UNAVAILABLE);
     expect.soft(await impatient.evaluate("readUser('42', async () => 'loaded')")).toEqual({ value: 'loaded' });
     await patient.expectExitAfterSigterm();
   });
-  await expect.poll(() => impatient.evaluate("users.set('42', 'Grace')")).toEqual({ value: true });
+  await expect.poll(() => impatient.evaluate("keyv.set('42', 'Grace')")).toEqual({ value: true });
   await impatient.expectExitAfterSigterm();
 });
 

@@ -39,7 +39,9 @@ export function readRecipe(heading: string, guide = CACHING_GUIDE): { packages: 
   const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
   const code = findIn(section, /^```js.*\n([\s\S]*?)^```$/m).replaceAll('60_000', '3_600_000');
   const setupHeading = /^Create `keyv` as for \[(.*?)\]/m.exec(section)?.[1];
-  const setup = setupHeading ? findIn(readRecipe(setupHeading, guide).code, /^([\s\S]*?)^const cache =/m) : '';
+  const setup = setupHeading
+    ? findIn(readRecipe(setupHeading, guide).code, /^([\s\S]*?)^(?:const cache =|await )/m)
+    : '';
   return { packages: /^npm install (.*)$/m.exec(section)?.[1]?.split(' ') ?? [], code: setup + code };
 }
 
