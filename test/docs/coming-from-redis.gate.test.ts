@@ -22,8 +22,8 @@ const code = `import { connect } from 'raftkv';\n${blocks.join('\n')}`.replaceAl
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
 const file = join(folder, 'recipes.mjs');
-writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, setFields, getAll, orderKey };`);
-const { connect, runOnce, withSlot, publish, subscribe, setFields, getAll, orderKey } = await import(file).finally(() =>
+writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey };`);
+const { connect, runOnce, withSlot, publish, subscribe, orderKey } = await import(file).finally(() =>
   rmSync(folder, { recursive: true }),
 );
 
@@ -56,12 +56,6 @@ async function runUntilCrash(statement: string): Promise<void> {
   onTestFinished(() => void child.kill());
   expect(await once(child, 'exit')).toEqual([null, 'SIGKILL']);
 }
-
-it('keeps every field that concurrent transactions set, and reads several keys in one', async () => {
-  await concurrently(4, (i) => newClient().transact((transaction) => setFields(transaction, 'hash', { [i]: i })));
-  const values = await newClient().transact((transaction) => getAll(transaction, ['hash', 'missing']));
-  expect(values).toEqual(['{"0":0,"1":1,"2":2,"3":3}', null]);
-});
 
 it('lists inverted keys newest first', async () => {
   const store = newClient();

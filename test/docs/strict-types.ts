@@ -8,9 +8,7 @@ const MODULES = resolve(import.meta.dirname, '../../node_modules');
 /** What the text around a code block provides: earlier blocks, imports, and the reader's own application. */
 const SURROUNDINGS = `
   type RaftkvClient = import('raftkv').RaftkvClient;
-  type Transaction = import('raftkv').TransactionContext;
   type Leadership = import('raftkv').Leadership & import('raftkv').Fenced<RaftkvClient>;
-  type HeldLock = import('raftkv').Lock & import('raftkv').Fenced<RaftkvClient>;
   declare const store: RaftkvClient, signal: AbortSignal, nodes: string[];
   declare const database: Record<'loadPrice' | 'loadUser' | 'renameUser', (...args: unknown[]) => Promise<object>>;
   ${['connect', 'hold', 'keyPart', 'lead', 'lock', 'startCluster', 'tryLock']
