@@ -228,8 +228,6 @@ function deepFreeze<T extends object>(value: T): T {
  */
 
 const ENV_VARIABLE_PREFIX = 'RAFTKV_';
-const ANY_PREFIX_SPELLING = /^raft[-_.]?kv[-_.]?/i;
-/** Variables with which a command connects as an application does, without a configuration file. */
 /** Variables that the CLI reads itself, or sets for the commands that it runs. They are not configuration fields. */
 const CLI_ONLY_ENV_VARIABLES = [
   'RAFTKV_CONFIG',
@@ -272,7 +270,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
   const problems: Problem[] = [];
   const byName = new Map(ENV_VARIABLES.map((variable) => [variable.name, variable]));
   for (const [name, value] of Object.entries(environment)) {
-    if (!ANY_PREFIX_SPELLING.test(name) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
+    if (!name.startsWith(ENV_VARIABLE_PREFIX) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
     const variable = byName.get(name);
     if (variable === undefined) {
       if (isServiceLink(name, value)) continue;
@@ -300,7 +298,7 @@ function misspellingProblems(name: string): Problem[] {
 }
 
 function withoutPrefix(name: string): string {
-  return name.replace(ANY_PREFIX_SPELLING, '');
+  return name.slice(ENV_VARIABLE_PREFIX.length);
 }
 
 /** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */

@@ -409,8 +409,6 @@ describe('warnings', () => {
 describe('an unknown variable', () => {
   it.each([
     ['RAFTKV_AUTHFILE', 'RAFTKV_AUTH_FILE'],
-    ['raftkv_auth_file', 'RAFTKV_AUTH_FILE'],
-    ['RAFT_KV_AUTH_FILE', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV_authFile', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV__AUTH-FILE ', 'RAFTKV_AUTH_FILE'],
     ['RAFTKV_AUHT_FILE', 'RAFTKV_AUTH_FILE'],
@@ -438,6 +436,11 @@ describe('an unknown variable', () => {
     expect(load(valid, { environment }).warnings).toEqual(
       names.map((name) => expect.stringContaining(`${name} is unknown and has no effect`)),
     );
+  });
+
+  it("is ignored if it has another prefix, like a script's own variables", () => {
+    const environment = { raftkv_cluster: 'shop', raftkv_data_dir: '/srv', raftkv_version: '1', RAFT_KV_CLUSTER: 'a' };
+    expect(load(valid, { environment }).warnings).toEqual([]);
   });
 
   it('is ignored if Kubernetes sets it for a Service', () => {
