@@ -42,7 +42,8 @@ export async function requireProtectedPorts(
   throw new UnsafeConfigError(
     `node ${node.id} would give its data to anyone on the network, without authentication, on ${ports.join(', ')}`,
     `${describeProtection(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
-      'RAFTKV_TRUSTED_NETWORK=true, or "trustedNetwork": true in cluster.json. See docs/guides/security.md.',
+      '"trustedNetwork": true in its configuration, or RAFTKV_TRUSTED_NETWORK=true unless it runs in startNode. ' +
+      'See docs/guides/security.md.',
   );
 }
 
