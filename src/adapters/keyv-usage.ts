@@ -14,6 +14,7 @@ export class KeyvUsage {
   readonly #clientNamespaces: Set<string>;
   /** The namespaces that later Keyv instances have overwritten on this store. */
   readonly #earlier = new Set<string>();
+  #hasListener = false;
   #hasKeyv = false;
   /** The namespace of the previous Keyv, as it was when the latest listener was added. */
   #beforeListener: string | undefined;
@@ -37,6 +38,7 @@ export class KeyvUsage {
 
   /** Each Keyv adds a listener just before it assigns its namespace. */
   noteListener(): void {
+    this.#hasListener = true;
     if (this.#hasKeyv) this.#beforeListener = this.namespace;
   }
 
@@ -44,7 +46,8 @@ export class KeyvUsage {
   noteKeyv(): void {
     if (this.#beforeListener !== undefined) this.#earlier.add(this.#beforeListener);
     this.#beforeListener = undefined;
-    this.#hasKeyv = true;
+    // Without a listener, the store may only have been copied or serialized.
+    this.#hasKeyv = this.#hasListener;
     // Libraries may assign the namespace right after they have created the Keyv.
     void Promise.resolve().then(() => {
       if (this.namespace) this.#clientNamespaces.add(this.#prefix + this.namespace);

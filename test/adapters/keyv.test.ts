@@ -190,6 +190,15 @@ it('clears through a store that had a listener before its Keyv', async () => {
   expect(await users.get('1')).toBeUndefined();
 });
 
+it('clears through a store that was serialized before its Keyv, as by a logger', async () => {
+  const store = keyvStore(await newLibraryClient());
+  JSON.stringify({ store });
+  const users = new Keyv({ store, namespace: 'users', throwOnErrors: true });
+  await users.set('1', 'Ada');
+  await users.clear();
+  expect(await users.get('1')).toBeUndefined();
+});
+
 it.each(['', 'users'])('leaves the items of a nested namespace to its own Keyv, in namespace "%s"', async (outer) => {
   const client = await newLibraryClient();
   const open = (namespace: string) => new Keyv({ store: keyvStore(client), namespace, throwOnErrors: true });
