@@ -50,7 +50,8 @@ export async function refuseCutTypeahead(input: NodeJS.ReadableStream): Promise<
   if (!(input instanceof ReadStream) || !editsLines(input)) return;
   let isCut = false;
   await filterTypeahead(input, (typed) => {
-    isCut = mayBeCut(typed);
+    // Lines that were pasted while the user's shell still had the terminal in raw mode end with a carriage return.
+    isCut = mayBeCut(typed, /[\r\n]/);
     return typed;
   });
   if (!isCut) return;
@@ -66,8 +67,8 @@ function editsLines(terminal: ReadStream): boolean {
 }
 
 /** @param typed what a terminal has delivered while it did the line editing itself */
-function mayBeCut(typed: Buffer): boolean {
-  const lines = typed.toString('latin1').split('\n');
+function mayBeCut(typed: Buffer, lineEnd = /\n/): boolean {
+  const lines = typed.toString('latin1').split(lineEnd);
   return lines.some((line) => line.length >= thisPlatform.terminalLineBytesMax);
 }
 

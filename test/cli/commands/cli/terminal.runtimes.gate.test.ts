@@ -153,6 +153,19 @@ describe.runIf(HAS_TERMINAL)('whole lines that are typed ahead', () => {
     expect(await read('ahead')).toMatch(/^200\b/);
   });
 
+  it('run if they were pasted together with the command that starts the shell', async () => {
+    // Like bash, the script reads its own command in raw mode, and restores the terminal before it runs it.
+    const prompt = 'stty -icanon -icrnl; echo ready; until [ -e typed ]; do sleep 0.05; done; stty icanon icrnl';
+    const shell = start(`${prompt}; raftkv cli`);
+    await shell.waitFor(/ready/);
+    shell.type(`incr pasted${' '.repeat(80)}\r`.repeat(50));
+    await shell.waitFor(/(incr pasted[\s\S]*?){40}/);
+    machine.write('typed', '');
+    await shell.waitFor(PROMPT);
+    await exit(shell);
+    expect(await read('pasted')).toBe('50');
+  });
+
   it('answer the question of a command', async () => {
     await store('answered:1');
     await (await startAfterTyping('raftkv cli delete answered: --prefix', 'yes\r')).exited();
