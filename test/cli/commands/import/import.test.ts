@@ -43,6 +43,18 @@ describe('raftkv import', () => {
     expect(await importText(cluster, MIXED, '--overwrite')).toMatchObject({ replaced: 0, unchanged: 5 });
   });
 
+  it.each([
+    ['little-endian', (bytes: Buffer) => bytes],
+    ['big-endian', (bytes: Buffer) => bytes.swap16()],
+  ])('reads %s UTF-16 with and without a byte order mark', async (_, order) => {
+    const cluster = await serveCluster();
+    await importText(cluster, line('é', '🙂'));
+    for (const mark of ['', '\ufeff']) {
+      const input = order(Buffer.from(mark + line('é', '🙂'), 'utf16le'));
+      expect(await importText(cluster, input)).toMatchObject({ code: 0, unchanged: 1 });
+    }
+  });
+
   it('changes nothing in a dry run, not even the recache token of a stale item', async () => {
     const cluster = await serveCluster();
     await cluster.send(...EXISTING, 'md value I');

@@ -1,13 +1,13 @@
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
-import { readLines } from '../../../../src/cli/commands/import/input-lines.ts';
+import { markUtf16, readLines } from '../../../../src/cli/commands/import/input-lines.ts';
 import { decodeStream } from '../../../../src/config/text-decoding.ts';
 
 async function linesOf(bytes: Buffer, chunkBytes: number) {
   const chunks = [];
   for (let at = 0; at < bytes.length; at += chunkBytes) chunks.push(bytes.subarray(at, at + chunkBytes));
   const lines = [];
-  for await (const batch of readLines(decodeStream(Readable.from(chunks)), 20)) lines.push(...batch);
+  for await (const batch of readLines(decodeStream(markUtf16(Readable.from(chunks))), 20)) lines.push(...batch);
   return lines;
 }
 
@@ -23,6 +23,8 @@ describe.each([1, 3, 1000])('import input in chunks of %i bytes', (chunkBytes) =
     ['CR', Buffer.from(TEXT.replaceAll('\n', '\r'))],
     ['UTF-16LE', utf16(`\ufeff${TEXT.replaceAll('\n', '\r\n')}`)],
     ['UTF-16BE', utf16(`\ufeff${TEXT}`).swap16()],
+    ['UTF-16LE without a mark', utf16(TEXT)],
+    ['UTF-16BE without a mark', utf16(TEXT).swap16()],
   ])('is read with %s', async (_, bytes) => {
     expect(await linesOf(bytes, chunkBytes)).toEqual([
       { number: 1, text: '{"é🙂"}' },
@@ -47,8 +49,7 @@ describe.each([1, 3, 1000])('import input in chunks of %i bytes', (chunkBytes) =
     ['truncated UTF-8', Buffer.from('ok\né').subarray(0, -1), 2],
     ['truncated UTF-16', utf16('\ufeffok\nok').subarray(0, -1), 2],
     ['UTF-16 with a lone surrogate', utf16('\ufeffok\n\udc00\n'), 2],
-    ['UTF-16LE without a mark', utf16(TEXT), 1],
-    ['UTF-16BE without a mark', utf16(TEXT).swap16(), 1],
+    ['UTF-32 without a mark', Buffer.from('7b0000007d000000', 'hex'), 1],
     ['UTF-32', Buffer.from('fffe00007b000000', 'hex'), 1],
   ])('is refused in %s', async (_, bytes, line) => {
     await expect(linesOf(bytes, chunkBytes)).rejects.toThrow(`line ${line} is not UTF-8 text`);
