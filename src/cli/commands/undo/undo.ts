@@ -10,6 +10,7 @@ import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.t
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
+import { rejectWildcardPrefix } from '../../files/wildcard-prefix.ts';
 import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkSelectors, describeSelection, emptySelectorError, selectionOf } from '../../history/selection.ts';
@@ -64,11 +65,27 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
       const settings = await readLimits(nodes);
       const { force, splitTransactions } = options;
       const planOptions = { ...settings, force, splitTransactions, values, onProgress };
-      return { selection, plan: await planUndo(history, selection, planOptions), ...settings };
+      const plan = await planUndo(history, selection, planOptions);
+      if (plan.span === null) {
+        // The store cannot tell, because the mistake may have deleted every key with the prefix.
+        const hasChangesWith = (prefix: string) => selectsAny(planUndo(history, { ...selection, prefix }, planOptions));
+        await rejectWildcardPrefix(selection.prefix ?? '', hasChangesWith, 'key in the selected changes');
+      }
+      return { selection, plan, ...settings };
     });
     return await previewOrApply({ options, selection, plan, nodes, values, itemBytesMax });
   } finally {
     values.close();
+  }
+}
+
+async function selectsAny(planning: Promise<Plan>): Promise<boolean> {
+  try {
+    return (await planning).span !== null;
+  } catch (error) {
+    // The selection has more keys than a plan can hold.
+    if (error instanceof RaftkvError && error.code === 'REQUEST_REFUSED') return true;
+    throw error;
   }
 }
 

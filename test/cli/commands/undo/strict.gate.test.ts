@@ -167,3 +167,23 @@ it('advises --split-transactions before --force if the conflict is another key o
   const state = { bad: await shop.get('split:bad'), good: await shop.get('split:good') };
   expect({ ...state, total: await shop.get('split-total') }).toEqual({ bad: null, good: 'paid', total: '2' });
 });
+
+describe('an undo whose --prefix has a * and selects nothing', () => {
+  it('is refused if the text before the * selects changes, even if their keys are gone', async () => {
+    await shop.set('gone:1', 'x');
+    await deploy.request('delete gone:1\r\n');
+    for (const args of [[], ['--apply'], ['--apply', '--json']]) {
+      const result = await cluster.command('undo', '--user', 'deploy', '--prefix', 'gone:*', ...args);
+      const stderr = expect.stringMatching(/not a wildcard.*"gone:"/s);
+      expect(result).toMatchObject({ code: 1, stdout: '', stderr });
+    }
+    expect(await shop.get('gone:1')).toBeNull();
+  });
+
+  it('succeeds if that text selects none either', async () => {
+    await shop.set('kept:1', 'x');
+    expect(await cluster.command('undo', '--user', 'deploy', '--prefix', 'kept:*', '--apply')).toMatchObject({
+      code: 0,
+    });
+  });
+});
