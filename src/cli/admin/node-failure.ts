@@ -107,11 +107,18 @@ export function unreachableError(reasons: string, mistake?: Mistake, outage = OU
   return new RaftkvError(mistake ?? 'PEER_UNREACHABLE', `${summary}:\n${reasons}`, remedy);
 }
 
+export function deniesCertificate(failure: NodeFailure | null): boolean {
+  return failure?.body?.remedy === CERTIFICATE_REMEDY;
+}
+
+/** @param reasons one line per node */
+export function deniedCertificateError(reasons: string): RaftkvError {
+  const [summary] = MISTAKES.ACCESS_REFUSED;
+  return new RaftkvError('ACCESS_REFUSED', `${summary}:\n${reasons}`, CERTIFICATE_REMEDY);
+}
+
 /** @param outage applies if the failures show no mistake */
 export function allFailedError(failed: readonly FailedNode[], outage?: Explanation): RaftkvError {
-  if (failed.some(({ failure }) => failure.body?.remedy === CERTIFICATE_REMEDY)) {
-    const [summary] = MISTAKES.ACCESS_REFUSED;
-    return new RaftkvError('ACCESS_REFUSED', `${summary}:\n${formatFailures(failed)}`, CERTIFICATE_REMEDY);
-  }
+  if (failed.some(({ failure }) => deniesCertificate(failure))) return deniedCertificateError(formatFailures(failed));
   return unreachableError(formatFailures(failed), findMistake(failed), outage);
 }

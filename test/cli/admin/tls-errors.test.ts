@@ -125,7 +125,9 @@ describe.skipIf(!hasOpenssl)("the operator's certificate", () => {
   });
 });
 
-it.each(['status --wait 5', 'member list'])('`%s` is denied at once with a certificate of a new CA', async (line) => {
+const ADMIN_COMMANDS = ['status --wait 5', 'member list', 'changes', 'export --at latest'];
+
+it.each(ADMIN_COMMANDS)('`%s` is denied at once with a certificate of a new CA', async (line) => {
   await serveNode('mutual');
   await run('certs --new-authority');
   await run('certs --renew');

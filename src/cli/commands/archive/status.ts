@@ -16,6 +16,7 @@ import {
   requireArchiveDirectory,
 } from '../../history/locate.ts';
 import {
+  type ClusterSurvey,
   compareHistories,
   describeNoNode,
   entriesBehind,
@@ -86,7 +87,7 @@ async function awaitCatchUp(directory: string, config: Config | null, survey: Su
 }
 
 /** Explains why the archive is not known to be up to date, or returns an empty string if it is. */
-function explainNotUpToDate(folder: ArchiveFolder, survey: Survey, comparison: Comparison | null): string {
+function explainNotUpToDate(folder: ArchiveFolder, survey: ClusterSurvey, comparison: Comparison | null): string {
   if (survey.mistake === 'ACCESS_REFUSED') return `The archive may be behind: ${describeNoNode(survey)}.`;
   if (!hasLeader(survey))
     return 'The archive may be behind: no leader of the cluster could be reached to compare with.';
