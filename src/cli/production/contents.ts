@@ -46,8 +46,8 @@ function machineBundle({ path, configFile, config, manifest, logins }: OperatorD
   const hasArchiver = host === manifest.archiver;
   const units = [...ids.map((id) => `raftkv@${id}`), ...(hasArchiver ? ['raftkv-archiver'] : [])];
   const unitFiles = units.map((unit) => `${unit.replace(/\d+$/, '')}.service`);
-  // Commands can present a node's certificate, but after a rollback to 0.3.0 the archiver needs the operator's.
-  const identities = [...ids.map((id) => `node-${id}`), ...(hasArchiver ? ['admin'] : [])];
+  // Commands and the archiver present a node's certificate where there is one.
+  const identities = hasNode ? ids.map((id) => `node-${id}`) : ['admin'];
   const certificates = ['ca.crt', ...identities.flatMap((name) => [`${name}.crt`, `${name}.key`])];
   return {
     ...readFiles(packageFile('deploy/systemd'), ['install.sh', ...unitFiles]),

@@ -68,7 +68,7 @@ describe.runIf(platformHas('file modes'))('raftkv init --production', () => {
   it('puts the archiver on the last node by default, and says so', async () => {
     expect((await init('three', '--hosts', 'a,b,c')).stdout).toContain('The archive shares c with a node');
     expect(read('../three/machines/c/units')).toBe('raftkv@3\nraftkv-archiver\n');
-    expect(read('../three/machines/c/etc/certs/admin.key')).toBe(read('../three/certs/admin.key'));
+    expect(readdirSync(pathOf('../three/machines/c/etc/certs')).sort()).toEqual(['ca.crt', 'node-3.crt', 'node-3.key']);
   });
 
   it('overwrites nothing, and writes nothing for invalid hosts', async () => {
