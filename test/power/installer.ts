@@ -41,6 +41,8 @@ export async function cutInstaller(fileSystem: string): Promise<Report> {
   stub('mv', '/usr/bin/mv "$@"; case "$*" in *users.txt) kill -KILL $PPID ;; esac');
   outcomes.push(await cutAfter(drive, 'update, killed', () => assert.throws(rotate, { signal: 'SIGKILL' }), true));
   rmSync('tools/mv');
+  // As if the machine had run the archiver before it got a node.
+  sh('cp shop/certs/admin.key machine/etc/raftkv/certs; sync -f machine');
   outcomes.push(await cutAfter(drive, 'update that removes a key', () => changeAndInstall('--archiver vault')));
 
   stub('sync', '');
