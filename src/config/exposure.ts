@@ -42,8 +42,8 @@ export async function requireProtectedPorts(
   throw new UnsafeConfigError(
     `node ${node.id} would give its data to anyone on the network, without authentication, on ${ports.join(', ')}`,
     `${describeProtection(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
-      'RAFTKV_TRUSTED_NETWORK=true, or "trustedNetwork": true in its configuration. startNode reads only the ' +
-      'setting. See docs/guides/security.md.',
+      'RAFTKV_TRUSTED_NETWORK=true, or with startNode, "trustedNetwork": true in its configuration. ' +
+      'See docs/guides/security.md.',
   );
 }
 
