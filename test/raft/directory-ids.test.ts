@@ -7,6 +7,7 @@ import {
   crash,
   ELECTION_TIMEOUT_TICKS,
   elect,
+  HEARTBEAT_INTERVAL_TICKS,
   restart,
   smallCluster,
   stabilize,
@@ -81,6 +82,28 @@ describe('an old disk that is restored after a newer directory has superseded it
     expect(cluster.node(3).core?.log.lastIndex).toBe(cluster.node(1).core?.log.lastIndex);
     expect(directoryIdOf(cluster, 3)).toBe(0);
     expect(cluster.node(1).core?.configurations.current.voters).toEqual([1, 2, 3]);
+  });
+
+  it('does not commit its own entries on a heartbeat that was meant for the newer directory', () => {
+    const cluster = smallCluster(configurationOfSize(3));
+    elect(cluster, 3);
+    const abandonedIndex = cluster.node(3).core.log.lastIndex + 1;
+    cluster.propose(3, 'abandoned');
+    stabilize(cluster, ({ from }) => from === 3);
+    crash(cluster, 3);
+    cluster.wipe(3);
+    elect(cluster, 1);
+    restart(cluster, 3);
+    run(cluster, [1, 2, 3]);
+    expect(cluster.node(3).core.log.commitIndex).toBeGreaterThan(abandonedIndex);
+    cluster.crash(3);
+    cluster.restoreDisk(3, cluster.node(3).disk.lostDisks[0]);
+    cluster.start(3);
+    tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
+    stabilizeWithout(cluster, ({ kind, to }) => to === 3 && kind !== 'heartbeat');
+    const { leader, log } = cluster.node(3).core;
+    expect({ leader, lastIndex: log.lastIndex }).toEqual({ leader: 1, lastIndex: abandonedIndex });
+    expect(log.commitIndex).toBeLessThan(abandonedIndex);
   });
 
   it('does not confirm reads for a leader that the newer directory helped replace', () => {

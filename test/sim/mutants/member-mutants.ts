@@ -322,6 +322,7 @@ message.term === core.term &&`,
     within: 'handleHeartbeat',
     find: 'const isForThisDirectory = message.directoryId === directoryId && !cannotVote;',
     replace: 'const isForThisDirectory = !cannotVote;',
+    test: 'test/raft/directory-ids.test.ts',
   },
   {
     name: 'superseded-does-not-ask',
