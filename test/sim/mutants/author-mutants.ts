@@ -10,7 +10,7 @@ export const authorMutants: readonly Mutant[] = [
     file: 'kv/operations/command-list.ts',
     within: 'setAuthor',
     find: 'name === this.#author',
-    replace: 'name === this.#author || this.hasAuthors',
+    replace: 'name === this.#author || this.#author !== null',
   },
   {
     name: 'author-not-repeated',
