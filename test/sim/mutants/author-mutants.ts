@@ -75,6 +75,7 @@ export const authorMutants: readonly Mutant[] = [
     within: 'execute',
     find: 'this.#claim(session, author);',
     replace: '',
+    test,
   },
   {
     name: 'no-author-uses-any-session',
