@@ -40,6 +40,15 @@ describe('the order of calls on one key', () => {
     expect(order.leave(old)).toEqual([read]);
   });
 
+  it('holds back the calls behind a new lock until the lock has been sent', () => {
+    const order = new KeyOrder<Call>();
+    const lock: Call = { keys: ['a'], isRead: false, isNewLock: true, epoch: WRITES, groups: [], blockedKeyCount: 0 };
+    order.enter(lock, lock.keys, WRITES);
+    const later = enter(order, 'write', ['a']);
+    expect([lock.blockedKeyCount, later.blockedKeyCount]).toEqual([0, 1]);
+    expect(order.unblockAfter(lock)).toEqual([later]);
+  });
+
   it('returns reads to the read connection when the writes have finished', () => {
     const order = new KeyOrder<Call>();
     const write = enter(order, 'write', ['a']);

@@ -262,7 +262,7 @@ export const backlogMutants: readonly Mutant[] = [
     file: 'client/nodes/key-order.ts',
     find: '|| call.isNewLock',
     replace: '',
-    test: 'test/cluster/client-backlog.gate.test.ts',
+    test: 'test/client/nodes/key-order.test.ts',
   },
   {
     name: 'ttl-counts-queue-time',
