@@ -136,7 +136,7 @@ export const requestIdMutants: readonly Mutant[] = [
     fault: 'sends 507 although another copy can still succeed',
     file: 'server/clients/pipeline.ts',
     find: "identity !== null && typeof rejection === 'object'",
-    replace: "number < 0 && typeof rejection === 'object'",
+    replace: "request.number < 0 && typeof rejection === 'object'",
     retries: true,
   },
   {
