@@ -19,10 +19,14 @@ interface Field {
   readonly words: Set<string>;
 }
 
+/** A digest or id that happens to have no digit would look like a word. */
+const DIGEST = /^[a-f]{8,}$/;
+
 function collect(value: unknown, path: string, found: Map<string, Field>): void {
   const field = found.get(path) ?? { types: new Set(), words: new Set() };
   field.types.add(value === null ? 'null' : Array.isArray(value) ? 'list' : typeof value);
-  if (typeof value === 'string') for (const word of wordsIn(value)) field.words.add(`says ${word}`);
+  if (typeof value === 'string' && !DIGEST.test(value))
+    for (const word of wordsIn(value)) field.words.add(`says ${word}`);
   if (path !== '') found.set(path, field);
   if (typeof value !== 'object' || value === null) return;
   const prefix = path === '' || Array.isArray(value) ? path : `${path}.`;

@@ -74,7 +74,7 @@ describe('comparing names with a release', () => {
       { role: 'follower', term: null, code: 'NOT_LEADER' },
       { why: 'No (TIMEOUT_X)' },
     ];
-    expect(namesInJson({ nodes, text: 'Some text', host: '10.0.0.1' })).toEqual({
+    expect(namesInJson({ nodes, text: 'Some text', host: '10.0.0.1', digest: 'dacceaeb' })).toEqual({
       nodes: ['list'],
       'nodes[]': ['object'],
       'nodes[].role': ['string', 'says follower', 'says leader'],
@@ -83,6 +83,7 @@ describe('comparing names with a release', () => {
       'nodes[].why': ['string', 'says TIMEOUT_X'],
       text: ['string'],
       host: ['string'],
+      digest: ['string'],
     });
   });
 });
