@@ -4,6 +4,7 @@ import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import type { SimulatedDisk } from '../../src/scenario/simulated-disk.ts';
 import {
   configurationOfSize,
+  coreOf,
   crash,
   ELECTION_TIMEOUT_TICKS,
   elect,
@@ -87,7 +88,7 @@ describe('an old disk that is restored after a newer directory has superseded it
   it('does not commit its own entries on a heartbeat that was meant for the newer directory', () => {
     const cluster = smallCluster(configurationOfSize(3));
     elect(cluster, 3);
-    const abandonedIndex = cluster.node(3).core.log.lastIndex + 1;
+    const abandonedIndex = coreOf(cluster, 3).log.lastIndex + 1;
     cluster.propose(3, 'abandoned');
     stabilize(cluster, ({ from }) => from === 3);
     crash(cluster, 3);
@@ -95,13 +96,15 @@ describe('an old disk that is restored after a newer directory has superseded it
     elect(cluster, 1);
     restart(cluster, 3);
     run(cluster, [1, 2, 3]);
-    expect(cluster.node(3).core.log.commitIndex).toBeGreaterThan(abandonedIndex);
+    expect(coreOf(cluster, 3).log.commitIndex).toBeGreaterThan(abandonedIndex);
     cluster.crash(3);
-    cluster.restoreDisk(3, cluster.node(3).disk.lostDisks[0]);
+    const [old] = cluster.node(3).disk.lostDisks;
+    if (old === undefined) throw new Error('no disk was lost');
+    cluster.restoreDisk(3, old);
     cluster.start(3);
     tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
     stabilizeWithout(cluster, ({ kind, to }) => to === 3 && kind !== 'heartbeat');
-    const { leader, log } = cluster.node(3).core;
+    const { leader, log } = coreOf(cluster, 3);
     expect({ leader, lastIndex: log.lastIndex }).toEqual({ leader: 1, lastIndex: abandonedIndex });
     expect(log.commitIndex).toBeLessThan(abandonedIndex);
   });
