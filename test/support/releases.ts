@@ -18,6 +18,7 @@ export const RELEASES = [
   { version: '1.3.2', commit: '3b3e94eb', level: 10 },
   { version: '1.3.3', commit: '3459acf1', level: 10 },
   { version: '1.3.4', commit: 'f134cc56', level: 10 },
+  { version: '2.0.0', commit: '74ccf217', level: 10 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
