@@ -1,4 +1,5 @@
 /** The calls that stream changes: `follow` and `watch`. */
+import { RaftkvError } from '../base/errors.ts';
 import type { Change, FollowOptions, Subscription } from './api.ts';
 import {
   asRequired,
@@ -28,9 +29,9 @@ export class Streams {
   readonly #keyPrefix: string;
   readonly #closingSignal: AbortSignal;
   readonly #sharedStreams: SharedStreams;
-  readonly #onWatchSkipped: ((count: number) => void) | undefined;
+  readonly #onWatchSkipped: (count: number) => void;
 
-  constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal, onWatchSkipped?: (count: number) => void) {
+  constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal, onWatchSkipped = endWatch) {
     this.#onWatchSkipped = onWatchSkipped;
     this.#pool = pool;
     this.#keyPrefix = keyPrefix;
@@ -61,7 +62,7 @@ export class Streams {
     checkOptions({ signal }, WATCH_OPTION_RULES);
     const encodedPrefix = percentEncode(this.#keyPrefix);
     const onLine = (line: string) => {
-      if (line.startsWith(SKIPPED_PREFIX)) return this.#onWatchSkipped?.(Number(line.slice(SKIPPED_PREFIX.length)));
+      if (line.startsWith(SKIPPED_PREFIX)) return this.#onWatchSkipped(Number(line.slice(SKIPPED_PREFIX.length)));
       const change = parseChange(line, encodedPrefix);
       if (change === null) return;
       try {
@@ -85,6 +86,11 @@ export class Streams {
       turn: exact ? asTurn(options) : undefined,
     });
   }
+}
+
+function endWatch(skippedCount: number): void {
+  const message = `the watch fell behind, and the node left out ${skippedCount} of the writes`;
+  throw new RaftkvError('WATCH_ENDED', message, 'Watch again, or use follow, which catches up with the latest values.');
 }
 
 /** Encodes a key as the node does in a `watch` stream. */

@@ -39,6 +39,17 @@ describe('watch', () => {
     expect(nodes[0].sockets.size).toBe(0);
   });
 
+  it('rejects as soon as the node has left out writes', async () => {
+    const write = (key: string) => `ts=1.0 gid=1 type=item_store key=${key} status=stored cmd=set size=1`;
+    const node = await fakeNode(answers(`OK\r\n${write('a')}\nskipped=7\n${write('b')}`));
+    const keys: string[] = [];
+    await expect(clientOf([node]).watch(({ key }) => keys.push(key), signalForTest())).rejects.toMatchObject({
+      code: 'WATCH_ENDED',
+      message: expect.stringContaining('left out 7'),
+    });
+    expect(keys).toEqual(['a']);
+  });
+
   it('prefers a node that is not in backoff', async () => {
     const nodes = [new ScriptedNode(), new ScriptedNode()] as const;
     nodes[0].state = 'down';
