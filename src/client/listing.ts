@@ -1,6 +1,7 @@
 /** Listings by prefix. Keys are sent and received in base64, because other clients may store keys with any bytes. */
 import { isUtf8 } from 'node:buffer';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { rejectWildcardPrefix } from '../base/wildcard-prefix.ts';
 import type { DeleteAllOptions, Item, IterateOptions, ListOptions } from './api.ts';
 import {
   BOOLEAN_RULE,
@@ -13,6 +14,7 @@ import {
 } from './arguments.ts';
 import type { CallScope } from './calls.ts';
 import { itemFromMetaFlags, joinWithCrlf, parseMetaFlags } from './items.ts';
+import { type ListPage, listPages } from './list-pages.ts';
 import { runMultiStep } from './multi-step.ts';
 import type { Sender } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
@@ -25,11 +27,15 @@ export interface ListedItem {
   readonly value: Buffer;
 }
 
+interface Page extends ListPage {
+  readonly items: readonly ListedItem[];
+}
+
 /** Wraps each page request of an iterator, which has no single call that could be traced or drained. */
 type RunRequest = (request: (scope?: CallScope) => Promise<Reply>) => Promise<Reply>;
 
 /** The node's own limit. */
-const PAGE_ITEMS_MAX = 1_000;
+export const PAGE_ITEMS_MAX = 1_000;
 const LIST_LAST_LINE_PATTERN = /^EN/;
 /** The flags that request the value, the client flags and the TTL, and base64 keys. */
 const FLAGS_WITH_VALUES = 'v f t b';
@@ -43,8 +49,8 @@ const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE, si
 const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   ...ITERATE_OPTION_RULES,
   limit: {
-    expectation: `a whole number from 1 to ${PAGE_ITEMS_MAX}`,
-    accepts: (value) => Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= PAGE_ITEMS_MAX,
+    expectation: 'a whole number from 1',
+    accepts: (value) => Number.isSafeInteger(value) && Number(value) >= 1,
   },
 };
 
@@ -71,26 +77,27 @@ export class Listings {
     this.#keyPrefix = keyPrefix;
   }
 
-  /** Skips pages that have only binary keys, since an empty result means the end of the listing. */
   async list(prefix: string, options: ListOptions = {}, scope?: CallScope): Promise<Map<string, Item>> {
     checkOptions(options, LIST_OPTION_RULES);
-    const { after, limit } = options;
-    const flags = limit === undefined ? FLAGS_WITH_VALUES : `${FLAGS_WITH_VALUES} L${limit}`;
+    const { after, limit = Number.POSITIVE_INFINITY } = options;
+    const items = new Map<string, Item>();
+    const flags = () => `${FLAGS_WITH_VALUES} L${Math.min(limit - items.size, PAGE_ITEMS_MAX)}`;
     for await (const page of this.#fetchPages(prefix, flags, after, (request) => request(scope))) {
-      const entries = this.#decode(page);
-      if (entries.length > 0) return new Map(entries);
+      for (const [key, item] of this.#decode(page)) items.set(key, item);
+      if (items.size === limit) break;
     }
-    return new Map();
+    return items;
   }
 
   async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {
     checkOptions(options, ITERATE_OPTION_RULES);
-    for await (const page of this.#fetchPages(prefix, FLAGS_WITH_VALUES, options.after, run)) yield* this.#decode(page);
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_VALUES, options.after, run))
+      yield* this.#decode(page);
   }
 
   async *keys(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<string> {
     checkOptions(options, ITERATE_OPTION_RULES);
-    for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY, options.after, run))
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_KEYS_ONLY, options.after, run))
       for (const [key] of this.#decode(page)) yield key;
   }
 
@@ -104,10 +111,21 @@ export class Listings {
     if (prefix === '') this.#checkEmptyPrefixAllowed(options);
     return runMultiStep(async (track) => {
       let count = 0;
-      for await (const page of this.#fetchPages(prefix, FLAGS_KEYS_ONLY, undefined, (request) => request(scope))) {
-        const results = await Promise.all(page.map(({ key, metaFlags }) => track(deleteItem(key, metaFlags.get('c')))));
+      const pages = this.#fetchPages(
+        prefix,
+        () => FLAGS_KEYS_ONLY,
+        undefined,
+        (request) => request(scope),
+      );
+      let isEmpty = true;
+      for await (const { items } of pages) {
+        isEmpty &&= items.length === 0;
+        const results = await Promise.all(
+          items.map(({ key, metaFlags }) => track(deleteItem(key, metaFlags.get('c')))),
+        );
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
+      if (isEmpty) rejectWildcardPrefix(prefix);
       return count;
     }).catch((error: Error) => {
       // Callers rely on this code for a missing permission, even if some items were deleted.
@@ -126,29 +144,22 @@ export class Listings {
     );
   }
 
-  async *#fetchPages(
-    prefix: string,
-    flags: string,
-    after: string | undefined,
-    run: RunRequest,
-  ): AsyncGenerator<ListedItem[]> {
-    const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))} ${flags}`;
-    let cursor = after === undefined ? '' : ` A${toBase64(checkListedKey(after, this.#keyPrefix))}`;
-    for (let hasMore = true; hasMore; ) {
-      const request = joinWithCrlf([command + cursor]);
+  #fetchPages(prefix: string, flags: () => string, after: string | undefined, run: RunRequest): AsyncGenerator<Page> {
+    const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))}`;
+    const fetchPage = async (cursor: string): Promise<Page> => {
+      const request = joinWithCrlf([`${command} ${flags()}${cursor && ` A${cursor}`}`]);
       const { line, before = [] } = await run((scope) =>
         this.#sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN }, scope),
       );
-      const page = before.map(parseListedItem);
-      hasMore = line === 'EN m';
-      cursor = ` A${page.at(-1)?.key}`;
-      yield page;
-    }
+      const items = before.map(parseListedItem);
+      return { items, lastLine: line, lastKey: items.at(-1)?.key ?? '' };
+    };
+    return listPages(fetchPage, after === undefined ? '' : toBase64(checkListedKey(after, this.#keyPrefix)));
   }
 
   /** Omits binary keys, and a key that equals the key prefix, since the application could not address either. */
-  #decode(page: readonly ListedItem[]): [string, Item][] {
-    return page.flatMap(({ key, metaFlags: words, value }): [string, Item][] => {
+  #decode({ items }: Page): [string, Item][] {
+    return items.flatMap(({ key, metaFlags: words, value }): [string, Item][] => {
       const text = decodeListedKey(key)?.slice(this.#keyPrefix.length);
       return text ? [[text, itemFromMetaFlags(words, value)]] : [];
     });

@@ -8,6 +8,7 @@
  */
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
+import { PAGE_ITEMS_MAX } from './listing.ts';
 import type { Failure } from './nodes/outcomes.ts';
 import type { TurnRequest } from './nodes/shared-connection.ts';
 
@@ -164,9 +165,10 @@ export function clientPrefixOf(client: Client): string {
 
 export async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
   if (isOriginal(client)) return yield* client.entries(keyPrefix);
-  for (let page = await client.list(keyPrefix); page.size > 0; ) {
+  const limit = PAGE_ITEMS_MAX;
+  for (let page = await client.list(keyPrefix, { limit }); page.size > 0; ) {
     yield* page;
-    page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '' });
+    page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '', limit });
   }
 }
 

@@ -78,7 +78,7 @@ const WAIT = [
   ...options<WaitOptions>({ ttlSeconds: SECONDS, signal: SIGNALS, value: [5, 'x'.repeat(1025)] }, { ttlSeconds: 1 }),
 ];
 const AFTER = LISTED.filter((key) => key !== undefined);
-const LIST = options<ListOptions>({ after: AFTER, signal: SIGNALS, limit: [0, 1001, 0.5, '5', null] });
+const LIST = options<ListOptions>({ after: AFTER, signal: SIGNALS, limit: [0, -1, 0.5, '5', null] });
 const FOLLOW = options<FollowOptions>({ signal: [null, 5, {}], exact: ['a', null] });
 const FUNCTIONS = [undefined, null, 5, {}];
 const EVENTS = ['connected', undefined, 5];

@@ -31,6 +31,31 @@ describe('a list of items', () => {
     expect(await store.list('c')).toEqual(new Map());
   });
 
+  it('has every item up to its limit, however many pages that takes', async () => {
+    const { store, setBytes } = await newStore();
+    const keys = Array.from({ length: 2_100 }, (_, i) => `a:${`${i}`.padStart(4, '0')}`);
+    await Promise.all([...keys, 'b'].map((key) => store.set(key, '1')));
+    await setBytes('a:0001\xff');
+    expect([...(await store.listJson('a:')).keys()]).toEqual(keys);
+    for (const limit of [3, 1_000, 1_001, 5_000])
+      expect([...(await store.list('a:', { limit })).keys()]).toEqual(keys.slice(0, limit));
+    expect([...(await store.list('a:', { after: 'a:0099' })).keys()]).toEqual(keys.slice(100));
+  });
+
+  it('has every item up to its limit, however large the values are', async () => {
+    const { store } = await newStore();
+    const keys = [...'abcdefgh'];
+    for (const key of keys) await store.set(key, Buffer.alloc(600_000));
+    expect([...(await store.list('')).keys()]).toEqual(keys);
+    expect([...(await store.list('', { limit: 5 })).keys()]).toEqual(keys.slice(0, 5));
+  });
+
+  it('is one request, and so one snapshot, if it fits a page', async () => {
+    const node = await fakeNode(answers('HD kYQ== c1 b\r\nEN m'));
+    expect((await clientOf([node]).list('', { limit: 1 })).size).toBe(1);
+    expect(node.requests).toEqual(['list * v f t b L1\r\n']);
+  });
+
   it('does not block other reads', async () => {
     const { store } = await newStore();
     await store.get('a');
@@ -126,6 +151,23 @@ describe('deleteAll', () => {
     await setBytes(`a:${' \n'.repeat(124)}`);
     expect(await store.deleteAll('a:')).toBe(2_104);
     expect([...(await store.list('')).keys()]).toEqual(['a', 'b']);
+  });
+
+  it('refuses a number, which could be a limit, unless it is an index with its array', async () => {
+    const { store } = await newStore();
+    await Promise.all(['log:1', 'log:2'].map((key) => store.set(key, 'x')));
+    await expect(Reflect.apply(store.deleteAll, undefined, ['log:', 1])).rejects.toMatchObject({
+      code: 'REQUEST_INVALID',
+    });
+    expect(await Promise.all(['other:', 'log:'].map(store.deleteAll))).toEqual([0, 2]);
+  });
+
+  it('refuses a prefix that ends in * only if it selects nothing', async () => {
+    const { store } = await newStore();
+    await Promise.all(['session:1', 'star:*1'].map((key) => store.set(key, 'x')));
+    await expect(store.deleteAll('session:*')).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
+    expect(await store.deleteAll('star:*')).toBe(1);
+    expect([...(await store.list('')).keys()]).toEqual(['session:1']);
   });
 
   const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
