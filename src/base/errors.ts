@@ -72,7 +72,8 @@ export type ErrorReason =
   | 'CLOSED'
   | 'TOO_LARGE'
   | 'NOT_A_NUMBER'
-  | 'INVALID_JSON';
+  | 'INVALID_JSON'
+  | 'LOSSY_VALUE';
 
 export const LIMIT_REMEDIES: Record<LimitReason, string> = {
   STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',

@@ -13,7 +13,8 @@ import {
   WRITE_OPTION_RULES,
 } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
-import { buildReplacementWrite, buildWrite, parseJson, storeCommand, type Write } from './items.ts';
+import { DecodedValues } from './decoded-values.ts';
+import { buildReplacementWrite, buildWrite, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
 import { addToCounter, type Sum, sumCommand } from './sums.ts';
@@ -29,6 +30,7 @@ export class TransactionAttempt {
   readonly #readPromises = new Map<string, Promise<Item | null>>();
   /** The results of the completed reads; null for a missing item. */
   readonly #readResults = new Map<string, Item | null>();
+  readonly #decoded = new DecodedValues();
   /** Null deletes the item. */
   readonly #bufferedWrites = new Map<string, Write | null>();
   /** The additions to counters that this run has neither read nor written. */
@@ -55,11 +57,11 @@ export class TransactionAttempt {
       },
       async get(key) {
         checkUnused('transaction.get', 1, arguments);
-        return (await attempt.#getItem(key))?.value.toString() ?? null;
+        return attempt.#decoded.text(key, (await attempt.#getItem(key))?.value);
       },
       async getJson(key) {
         checkUnused('transaction.getJson', 1, arguments);
-        return parseJson(key, (await attempt.#getItem(key))?.value);
+        return attempt.#decoded.json(key, (await attempt.#getItem(key))?.value);
       },
       set(key, value, options = {}) {
         checkUnused('transaction.set', 3, arguments);
@@ -210,7 +212,7 @@ export class TransactionAttempt {
   #set(key: string, value: string | Uint8Array, options: SetOptions): void {
     checkSetOptions(options);
     // Copied, because the application may reuse its buffer before the commit.
-    const write = buildWrite(Buffer.from(toBytes(value)), options);
+    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
     // The TTL to keep depends on whether the sum creates the counter.
     if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertSumToIncr(key);
     this.write(key, () => {
@@ -224,7 +226,7 @@ export class TransactionAttempt {
   #add(key: string, value: string | Uint8Array, options: WriteOptions): Promise<boolean> {
     checkOptions(options, WRITE_OPTION_RULES);
     this.#checkWritable(key);
-    const write = buildWrite(Buffer.from(toBytes(value)), options);
+    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
     return this.#enqueue(key, async () => {
       const buffered = this.#bufferedWrites.get(key);
       if ((buffered === undefined ? await this.#getStored(key) : buffered) !== null) return false;

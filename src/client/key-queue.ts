@@ -93,11 +93,11 @@ export class KeyQueue {
   update<Result>(key: string, run: Change<Result>, options: UpdateOptions, scope?: CallScope): Promise<Result> {
     return new Promise((resolve, reject) => {
       let runCount = 0;
-      const change: Update['change'] = (text) => {
+      const change: Update['change'] = (stored) => {
         // Once the function has run, its value is part of a batch, which an abort cannot take apart.
         scope?.signal?.throwIfAborted();
         scope?.onAttempt(++runCount, true);
-        const { result, value } = run(text);
+        const { result, value } = run(stored);
         return { result: () => resolve(result), value };
       };
       const call = this.#add(

@@ -10,7 +10,7 @@ import { notDoneError } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
 /** Returns the caller's result and the value to store. Null stands for no item. */
-export type Change<Result> = (text: string | null) => { readonly result: Result; readonly value: Uint8Array | null };
+export type Change<Result> = (stored: Buffer | null) => { readonly result: Result; readonly value: Uint8Array | null };
 
 /** Keeps the order of a call whose request is not known yet. */
 interface Placeholder {

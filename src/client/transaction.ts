@@ -21,7 +21,7 @@ import { TransactionAttempt } from './attempt.ts';
 import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { type CallScope, markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
-import { parseJson } from './items.ts';
+import { DecodedValues } from './decoded-values.ts';
 import type { KeyQueue, Place } from './key-queue.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
 import type { Change } from './queued-call.ts';
@@ -64,9 +64,10 @@ export class Transactions {
   ): Promise<Text> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#enqueueUpdate(key, options, scope, (text) => {
-      const result = checkChangeResult(change(text));
-      return { result, value: result === null ? null : toBytes(result) };
+    return this.#enqueueUpdate(key, options, scope, (stored) => {
+      const decoded = new DecodedValues();
+      const result = checkChangeResult(change(decoded.text(key, stored)));
+      return { result, value: result === null ? null : decoded.checkWrite(toBytes(result)) };
     });
   }
 
@@ -78,9 +79,10 @@ export class Transactions {
   ): Promise<Result> {
     checkFunction('change', change);
     checkOptions(options, UPDATE_OPTION_RULES);
-    return this.#enqueueUpdate(key, options, scope, (text) => {
-      const result = checkChangeResult(change(parseJson(key, text)));
-      return { result, value: result === null ? null : toBytes(toJson(key, result)) };
+    return this.#enqueueUpdate(key, options, scope, (stored) => {
+      const decoded = new DecodedValues();
+      const result = checkChangeResult(change(decoded.json(key, stored)));
+      return { result, value: result === null ? null : decoded.checkWrite(toBytes(toJson(key, result))) };
     });
   }
 
@@ -109,7 +111,7 @@ export class Transactions {
     change: Change<Result>,
   ): Promise<Result> {
     const callerContext = new AsyncResource('raftkv.update');
-    const changeInContext: Change<Result> = (text) => callerContext.runInAsyncScope(change, undefined, text);
+    const changeInContext: Change<Result> = (stored) => callerContext.runInAsyncScope(change, undefined, stored);
     return this.#queue.update(this.#commands.toPrefixedKey(key), changeInContext, { ttlSeconds, flags }, scope);
   }
 

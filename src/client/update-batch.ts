@@ -55,7 +55,7 @@ export class UpdateBatch {
   addUpdate(call: QueuedCall, { change, options, refusal }: Update): boolean {
     try {
       const current = this.#value;
-      const { result, value } = change(current?.toString() ?? null);
+      const { result, value } = change(current);
       const next = value && this.#buildWrite(value, options);
       if (next && refusal && isRefusedLikewise(next, current, refusal)) {
         // Like the error of a function, this counts only once the value that the function saw is confirmed.

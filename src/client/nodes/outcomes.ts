@@ -33,6 +33,7 @@ const REMEDIES: Record<ErrorReason, string> = {
   TOO_LARGE: 'Write less data at a time, or raise limits.itemBytesMax on every node.',
   NOT_A_NUMBER: 'Use another key for the counter, or store a number in this one.',
   INVALID_JSON: 'Read the item as text, or store it with setJson.',
+  LOSSY_VALUE: 'Read the bytes with getItem in a transaction, and write bytes. To replace the value, use set.',
 };
 
 const TRANSACTION_LIMITS_REMEDY =

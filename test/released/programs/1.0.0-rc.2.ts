@@ -545,6 +545,7 @@ export const statuses: Record<ErrorReason, number> = {
   TOO_LARGE: 413,
   NOT_A_NUMBER: 422,
   INVALID_JSON: 422,
+  LOSSY_VALUE: 422,
 };
 
 export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {

@@ -1,0 +1,111 @@
+/**
+ * Keeps a read-modify-write from storing what decoding has damaged. Decoding turns bytes that are not UTF-8 into
+ * U+FFFD, and rounds a JSON number that a double cannot hold, such as a 64-bit id from another language.
+ */
+import { isUtf8 } from 'node:buffer';
+import { previewValue } from '../base/errors.ts';
+import { parseJson } from './items.ts';
+import { failureError } from './nodes/outcomes.ts';
+
+const REPLACEMENT_CHARACTER = '\uFFFD';
+/** Matches a JSON number that may be rounded. A double holds any with up to 15 digits, and two in its exponent. */
+const LONG_NUMBER = /[:,[]\s*-?(\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})[\d.eE+-]*)/g;
+/** Matches how JavaScript writes a number, inside a string too. JSON has `null` for one that has overflowed. */
+const WRITTEN_NUMBER = /\d+(?:\.\d+)?(?:e[+-]\d+)?|null/g;
+
+interface DecodedJson {
+  readonly key: string;
+  readonly text: string;
+}
+
+/** The values that one run of an application's function has received. */
+export class DecodedValues {
+  /** A key whose value is not UTF-8. */
+  #binaryKey: string | undefined;
+  /** Searched only at a write, so that a transaction that only reads pays nothing. */
+  readonly #unsearched: DecodedJson[] = [];
+  /** The stored numbers that were rounded, by how JavaScript writes the result. All are without their signs. */
+  #rounded: Map<string, { readonly key: string; readonly stored: string }> | undefined;
+
+  /** Returns null for a missing value. */
+  text(key: string, value: Buffer | null | undefined): string | null {
+    if (!value) return null;
+    if (!isUtf8(value)) this.#binaryKey = key;
+    return value.toString();
+  }
+
+  /** Returns null for a missing value. @throws RaftkvError REQUEST_REFUSED */
+  json(key: string, value: Buffer | null | undefined): ReturnType<typeof parseJson> {
+    const text = this.text(key, value);
+    const parsed = parseJson(key, text);
+    if (text !== null) this.#unsearched.push({ key, text });
+    return parsed;
+  }
+
+  /**
+   * Returns a value that is about to be written, under any key.
+   * @throws RaftkvError REQUEST_REFUSED if it contains what decoding has put in place of stored data
+   */
+  checkWrite(value: Uint8Array): Uint8Array {
+    for (const decoded of this.#unsearched.splice(0)) this.#recordRoundedNumbers(decoded);
+    // Bytes that are not UTF-8 were not made from decoded text.
+    if ((this.#binaryKey === undefined && this.#rounded === undefined) || !isUtf8(value)) return value;
+    const text = Buffer.from(value).toString();
+    if (this.#binaryKey !== undefined && text.includes(REPLACEMENT_CHARACTER))
+      throw replacedBytesError(this.#binaryKey);
+    for (const written of text.match(WRITTEN_NUMBER) ?? []) {
+      const rounded = this.#rounded?.get(written);
+      if (rounded) throw roundedNumberError(rounded.key, rounded.stored, written);
+    }
+    return value;
+  }
+
+  #recordRoundedNumbers({ key, text }: DecodedJson): void {
+    if (findRoundedNumbers(text).length === 0) return;
+    // Digits in a string are not decoded. Removing the strings is slow, so it only confirms a finding.
+    for (const stored of findRoundedNumbers(text.replace(/\\./g, '').replace(/"[^"]*"/g, ''))) {
+      this.#rounded ??= new Map();
+      this.#rounded.set(rewrite(stored), { key, stored });
+    }
+  }
+}
+
+function findRoundedNumbers(json: string): string[] {
+  const numbers: string[] = [];
+  // The bracket also finds a value that is only a number.
+  for (const [, stored = ''] of `[${json}`.matchAll(LONG_NUMBER)) {
+    const written = rewrite(stored);
+    if (written !== stored && significantDigitsOf(written) !== significantDigitsOf(stored)) numbers.push(stored);
+  }
+  return numbers;
+}
+
+function rewrite(number: string): string {
+  return JSON.stringify(Number(number));
+}
+
+/** The same for every spelling of a number. Rounding cannot move the decimal point without changing these digits. */
+function significantDigitsOf(number: string): string {
+  const digits = number.replace(/\.|[eE].*/g, '');
+  let end = digits.length;
+  while (digits[end - 1] === '0') end--;
+  return digits.slice(0, end).replace(/^0+/, '');
+}
+
+function replacedBytesError(key: string): Error {
+  return failureError('REQUEST_REFUSED', {
+    message: `the value of ${previewValue(key)} is not UTF-8, and the write would store U+FFFD in place of its bytes`,
+    reason: 'LOSSY_VALUE',
+  });
+}
+
+function roundedNumberError(key: string, stored: string, written: string): Error {
+  const number = previewValue(stored).replaceAll('"', '');
+  return failureError('REQUEST_REFUSED', {
+    message: `the value of ${previewValue(key)} has the number ${number}, which the write would store as ${written}`,
+    reason: 'LOSSY_VALUE',
+    remedy:
+      'Store such numbers as strings, or read the value as text (update, or get in a transaction) and parse it with ' +
+      'a library that keeps large numbers. To replace the value, use setJson.',
+  });
+}

@@ -1,0 +1,158 @@
+import fc from 'fast-check';
+import { beforeEach, describe, expect, it } from 'vitest';
+import type { RaftkvClient } from '../../src/client/api.ts';
+import { SEED } from '../support/seed.ts';
+import { newStore } from './support.ts';
+
+let store: RaftkvClient;
+beforeEach(async () => {
+  ({ store } = await newStore());
+});
+
+const refusalOf = (key: string) => ({
+  code: 'REQUEST_REFUSED',
+  reason: 'LOSSY_VALUE',
+  message: expect.stringContaining(`the value of "${key}"`),
+  remedy: expect.stringContaining('To replace the value'),
+});
+const pay = (order: object | null) => ({ ...order, paid: true });
+
+describe('a JSON number that a double cannot hold', () => {
+  const ORDER = '{"id":1234567890123456789,"paid":false}';
+
+  it.each([
+    '1234567890123456789',
+    '-9007199254740993',
+    '9223372036854775808',
+    '12345678.123456789012',
+    '1.234567890123456789E+5',
+    '1e400',
+    '1e-400',
+  ])('is not rounded by updateJson or a transaction: %s', async (number) => {
+    const stored = `{"note":"a \\" b \\\\","items":[{"n":${number}}]}`;
+    await store.set('order', stored);
+    await expect(store.updateJson('order', pay)).rejects.toMatchObject(refusalOf('order'));
+    const paying = store.transact(async ({ getJson, setJson }) => setJson('order', pay(await getJson('order'))));
+    await expect(paying).rejects.toMatchObject(refusalOf('order'));
+    expect(await store.get('order')).toBe(stored);
+  });
+
+  it('is not rounded if it is the whole value', async () => {
+    await store.set('id', ' 18446744073709551615');
+    await expect(store.updateJson<number>('id', (id) => Number(id) - 1)).rejects.toMatchObject(refusalOf('id'));
+  });
+
+  it('is not copied to another key in any form, and nothing else is written', async () => {
+    await store.set('order', ORDER);
+    for (const method of ['set', 'add'] as const) {
+      for (const encode of [JSON.stringify, ({ id }: { id: number }) => Buffer.from(`order:${id}`)]) {
+        const copying = store.transact(async (transaction) => {
+          transaction.set('other', 'x');
+          await transaction[method]('copy', encode((await transaction.getJson('order')) as { id: number }));
+        });
+        await expect(copying).rejects.toMatchObject(refusalOf('order'));
+      }
+    }
+    expect(await store.getMany(['copy', 'other'])).toEqual(new Map());
+  });
+
+  it('can be read, replaced, dropped, edited as text and deleted', async () => {
+    await Promise.all(['a', 'b', 'c', 'd', 'e'].map((key) => store.set(key, ORDER)));
+    await store.updateJson('a', () => ({ id: '1', total: 1234 }));
+    await store.updateJson<{ paid: boolean }>('b', (order) => ({ paid: !order?.paid }));
+    await store.update('c', (text) => `${text}`.replace('false', 'true'));
+    await store.updateJson('d', () => null);
+    await store.transact(async (transaction) => {
+      transaction.setJson('paid', (await transaction.getJson<{ paid: boolean }>('e'))?.paid);
+      transaction.set('copy', `${await transaction.get('e')}`);
+      transaction.delete('e');
+    });
+    expect(Object.fromEntries(await store.getMany(['a', 'b', 'c', 'd', 'e', 'paid', 'copy']))).toEqual({
+      a: '{"id":"1","total":1234}',
+      b: '{"paid":true}',
+      c: '{"id":1234567890123456789,"paid":true}',
+      paid: 'false',
+      copy: ORDER,
+    });
+  });
+
+  it('fails only its own update among those that share a write', async () => {
+    const outcomes = await Promise.allSettled([
+      store.update('order', () => ORDER),
+      store.updateJson('order', pay),
+      store.update('order', (text) => `${text} `),
+    ]);
+    expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+    expect(await store.get('order')).toBe(`${ORDER} `);
+  });
+
+  it('does not fail a transaction whose read was outdated', async () => {
+    await Promise.all([store.set('order', ORDER), store.set('other', '1')]);
+    let runs = 0;
+    await store.transact(async (transaction) => {
+      const [order] = await Promise.all([transaction.getJson<object>('order'), transaction.get('other')]);
+      if (++runs === 1) await store.setJson('order', { id: 1 });
+      transaction.setJson('order', pay(order));
+    });
+    expect(await store.getJson('order')).toEqual({ id: 1, paid: true });
+  });
+});
+
+describe('a JSON number that a double holds', () => {
+  it.each([
+    '1.0',
+    '1.50000000000000000000',
+    '0.00000000000000000000',
+    '-0.0',
+    '1E+100',
+    '0e999',
+    '0.00000000000000000012',
+    '1000000000000000000000000',
+    '9007199254740992',
+    '"1234567890123456789","1234567890123456800"',
+    '"\\"[0.10000000000000001]",0.1',
+  ])('is updated, however it is spelled: %s', async (number) => {
+    await store.set('order', `{"n":[${number}]}`);
+    await store.updateJson('order', pay);
+    expect(await store.get('order')).toBe(JSON.stringify({ n: JSON.parse(`[${number}]`), paid: true }));
+  });
+
+  it('is updated if JavaScript wrote it', async () => {
+    const numbers = fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), { seed: SEED, numRuns: 5000 });
+    await store.setJson('order', { numbers });
+    await store.updateJson('order', pay);
+    expect(await store.get('order')).toBe(JSON.stringify({ numbers, paid: true }));
+  });
+});
+
+describe('a value that is not UTF-8', () => {
+  const LATIN1 = Buffer.from('{"name":"Zoë"}', 'latin1');
+  beforeEach(() => store.set('user', LATIN1));
+
+  it.each<[string, () => Promise<unknown>]>([
+    ['update', () => store.update('user', (text) => `${text} `)],
+    ['updateJson', () => store.updateJson('user', pay)],
+    ['get and set', () => store.transact(async ({ get, set }) => set('copy', `${await get('user')}`))],
+    [
+      'getJson and setJson',
+      () => store.transact(async ({ getJson, setJson }) => setJson('user', await getJson('user'))),
+    ],
+  ])('is not damaged by %s', async (_, call) => {
+    await expect(call()).rejects.toMatchObject(refusalOf('user'));
+    expect((await store.getItem('user'))?.value).toEqual(LATIN1);
+    expect(await store.get('copy')).toBeNull();
+  });
+
+  it('can be changed as bytes, replaced and deleted', async () => {
+    const bytes = Buffer.concat([LATIN1, Buffer.from('\uFFFD')]);
+    await store.transact(async ({ get, set }) => (await get('user')) && set('copy', bytes));
+    expect((await store.getItem('copy'))?.value).toEqual(bytes);
+    expect(await store.update('user', () => 'Zoë')).toBe('Zoë');
+    expect(await store.update('copy', () => null)).toBeNull();
+  });
+
+  it('is not confused with text that has U+FFFD', async () => {
+    await store.set('user', 'a\uFFFD');
+    expect(await store.update('user', (text) => `${text}b`)).toBe('a\uFFFDb');
+  });
+});
