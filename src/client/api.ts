@@ -117,7 +117,7 @@ export interface IterateOptions extends CallOptions {
 }
 
 export interface ListOptions extends IterateOptions {
-  /** The maximum number of items, from 1 to 1,000. Defaults to 1,000. */
+  /** The maximum number of items. By default, there is none. */
   readonly limit?: number | undefined;
 }
 
@@ -301,6 +301,7 @@ export interface Client {
    * Replaces the item's text with the result of `change`, and returns that result. Null stands for no item. `change` is
    * called again if another client writes the item concurrently. The item keeps its TTL and flags unless `options` sets
    * them. A client applies its updates of one key in order, and combines those that are queued into one write.
+   * A result that contains what decoding has damaged is refused with the reason `LOSSY_VALUE`.
    */
   update<Text extends string | null>(
     key: string,
@@ -313,13 +314,13 @@ export interface Client {
    */
   transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
   /**
-   * Returns one page of the items whose keys start with `prefix`, in key order: a consistent snapshot of at most 1,000
-   * items and about 1 MiB. The page after the last one is empty.
+   * Returns all items whose keys start with `prefix`, or the first `limit`, in key order. Up to 1,000 items and 1 MiB
+   * are one consistent snapshot. More are read in several.
    */
   list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
   /**
    * Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. It is not
-   * atomic, so a call that fails may have deleted some of them.
+   * atomic, so a call that fails may have deleted some of them. A prefix that ends in `*` and selects nothing is refused.
    */
   deleteAll(prefix: string): Promise<number>;
   /**
@@ -329,7 +330,7 @@ export interface Client {
   follow(prefix: string, options?: FollowOptions): Promise<Copy>;
   /**
    * Calls `onChange` for each write that a node applies, until `signal` is aborted or the client is closed. It is meant
-   * for debugging: a slow watcher misses writes, and the call rejects with `WATCH_ENDED` if the node fails. If
+   * for debugging: the call rejects with `WATCH_ENDED` if it falls behind and misses writes, or if the node fails. If
    * `onChange` throws, the watch ends and the call rejects with that error.
    */
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void>;
@@ -389,16 +390,16 @@ export interface RaftkvClient extends Client {
   /** Like `follow`, but the mirror has the values parsed as JSON. Accessing a value that is not JSON throws. */
   followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>>;
   /** Adds an event listener. */
-  on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
   /** Adds a listener for the next such event only. */
-  once<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  once<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
   /** The same as `off`. The helpers of `node:events` call it. */
   removeListener<Event extends keyof ClientEvents>(
     event: Event,
     listener: (details: ClientEvents[Event]) => void,
-  ): void;
+  ): RaftkvClient;
   /** Removes an event listener. */
-  off<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  off<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
   /**
    * Rejects pending calls, ends all subscriptions, locks, elections and holds, and closes the connections. Locks and
    * holds are not released: their signals are aborted and their items expire. The promise never rejects.

@@ -60,7 +60,9 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string, sender
         throw error;
       const outage = error.reason === 'ABORTED' ? sender.findOutage() : null;
       if (outage !== null) error.message += `; ${outage.message}`;
-      throw describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
+      const failure = describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
+      if (lifecycle.ignoredOption) failure.message += `; close did not drain, because ${lifecycle.ignoredOption}`;
+      throw failure;
     } finally {
       lifecycle.onCallFinished();
     }

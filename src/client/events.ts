@@ -9,16 +9,24 @@ const EVENT_NAMES: readonly (keyof ClientEvents)[] = ['connect', 'failover', 're
 
 type EventMethods = Pick<RaftkvClient, 'on' | 'once' | 'off' | 'removeListener'>;
 
-export function createEvents(): EventMethods & { readonly observer: ClientObserver; hasConnectListener(): boolean } {
+interface Events {
+  readonly observer: ClientObserver;
+  hasConnectListener(): boolean;
+  /** Each method returns the client, so that calls can be chained. */
+  createEventMethods(getClient: () => RaftkvClient): EventMethods;
+}
+
+export function createEvents(): Events {
   // All parts of an application share one client, so many listeners are no sign of a leak.
   const emitter = new EventEmitter().setMaxListeners(0);
   // These errors are informational. Without a listener, an EventEmitter would throw them and crash the process.
   emitter.on('error', () => {});
   const delegate =
-    (method: keyof EventMethods): RaftkvClient['on'] =>
+    (method: keyof EventMethods, getClient: () => RaftkvClient): RaftkvClient['on'] =>
     (event, listener) => {
       checkListener(event, listener);
       emitter[method](event, listener);
+      return getClient();
     };
   return {
     observer: {
@@ -29,10 +37,12 @@ export function createEvents(): EventMethods & { readonly observer: ClientObserv
       onError: (error) => emitter.emit('error', error),
     },
     hasConnectListener: () => emitter.listenerCount('connect') > 0,
-    on: delegate('on'),
-    once: delegate('once'),
-    off: delegate('off'),
-    removeListener: delegate('removeListener'),
+    createEventMethods: (getClient) => ({
+      on: delegate('on', getClient),
+      once: delegate('once', getClient),
+      off: delegate('off', getClient),
+      removeListener: delegate('removeListener', getClient),
+    }),
   };
 }
 

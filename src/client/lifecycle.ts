@@ -11,6 +11,8 @@ export class Lifecycle {
   readonly closing: AbortSignal = liftListenerLimit(this.#closingController.signal);
   /** Aborted when pending calls must end too, which is later if they are being drained. */
   readonly closed: AbortSignal = liftListenerLimit(this.#closedController.signal);
+  /** What was wrong with the options of a `close` that has rejected the pending calls. Their errors say so. */
+  ignoredOption: string | undefined;
   readonly #clock: Clock;
   readonly #disconnect: () => Promise<unknown>;
   readonly #disconnected = createDeferred();
@@ -31,7 +33,8 @@ export class Lifecycle {
   }
 
   /** Gives pending calls up to `drainMs` to finish. A later call with 0 cuts that time short. */
-  close(drainMs: number): Promise<void> {
+  close(drainMs: number, ignoredOption?: string): Promise<void> {
+    if (drainMs === 0 && !this.closed.aborted) this.ignoredOption = ignoredOption;
     const isFirstCall = !this.closing.aborted;
     this.#closingController.abort(new ClientClosed());
     if (drainMs === 0 || this.#pendingCallCount === 0) this.#terminate();

@@ -1,13 +1,21 @@
 /** The arguments that the client's methods accept. */
 import { RaftkvError } from '../base/errors.ts';
-import type { CallOptions, ConditionalOptions, RaftkvClient } from './api.ts';
-import { CALL_OPTION_RULES, checkOptions, isPlainObject, type OptionRules, TEXT_RULE } from './arguments.ts';
+import type { CallOptions, CloseOptions, ConditionalOptions, RaftkvClient } from './api.ts';
+import {
+  BOOLEAN_RULE,
+  CALL_OPTION_RULES,
+  checkOptions,
+  isPlainObject,
+  type OptionRules,
+  TEXT_RULE,
+} from './arguments.ts';
 import { DELETE_ALL_OPTION_RULES } from './listing.ts';
 import type { Signatures } from './unused-arguments.ts';
 
 const READ = { count: 2, options: CALL_OPTION_RULES };
 const SYNC = { count: 2, isSync: true } as const;
 const CONDITIONAL_OPTION_RULES: OptionRules<ConditionalOptions> = { unique: TEXT_RULE, ...CALL_OPTION_RULES };
+const CLOSE_OPTION_RULES: OptionRules<CloseOptions> = { drain: BOOLEAN_RULE };
 
 export const CLIENT_SIGNATURES: Signatures<Omit<RaftkvClient, 'close'>> = {
   get: READ,
@@ -57,4 +65,14 @@ export function uniqueOf(condition: Condition, options: CallOptions | undefined)
   if (condition.signal && options?.signal)
     throw new RaftkvError('REQUEST_INVALID', 'the call has two signals', 'Combine them with AbortSignal.any.');
   return condition.unique;
+}
+
+/** Says what is wrong with the options of `close`, which cannot reject them: that would leave the client open. */
+export function findIgnoredCloseOption(options: unknown): string | undefined {
+  try {
+    if (isPlainObject(options)) checkOptions(options, CLOSE_OPTION_RULES);
+    return undefined;
+  } catch (error) {
+    return error instanceof RaftkvError ? error.message : undefined;
+  }
 }

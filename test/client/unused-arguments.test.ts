@@ -119,6 +119,23 @@ it('cleans up whatever the arguments are', async (context) => {
   }
 });
 
+it.each([
+  [{ drian: true }, 'did you mean drain?'],
+  [{ drain: 'yes' }, 'drain must be true or false'],
+])('names an option that close ignored in the errors of the calls that it ended: %o', async (options, mistake) => {
+  await store.get('a');
+  const outcomes = Promise.allSettled([store.set('a', 'x'), store.get('b'), store.update('c', () => 'x')]);
+  await call(store.close, options);
+  for (const outcome of await outcomes)
+    expect(outcome).toMatchObject({ reason: { message: expect.stringContaining(mistake) } });
+});
+
+it('chains the methods for events', () => {
+  const listener = () => {};
+  const last = store.on('error', listener).once('connect', listener).off('error', listener);
+  expect(last.removeListener('connect', listener)).toBe(store);
+});
+
 it('lets methods be callbacks and listeners', async (context) => {
   const keys = ['1', '2'];
   await Promise.all(keys.map(write));
