@@ -10,6 +10,7 @@ import { checkSelection } from '../access/authorization.ts';
 import { authenticateHeader, type Credentials, parseBasicAuth, WRONG_LOGIN } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
 import type { Grants } from '../access/grants.ts';
+import { targetOf } from './request-target.ts';
 import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
 
 /** Access control for the admin port: cross-site protection, a client certificate or password, and permissions. */
@@ -108,7 +109,7 @@ function checkUser(
   if (user === null) return parseBasicAuth(authorization ?? '') === null ? LOGIN_REQUIRED : LOGIN_WRONG;
   const isAnonymous = user === credentials.anonymous;
   const authorize = () => {
-    const target = `${request.method} ${printable(request.url?.split('?', 1)[0] ?? '')}`;
+    const target = `${request.method} ${printable(targetOf(request).path)}`;
     const missing = user.grants && checkGrants(user.grants, permission, target);
     return missing && denials.record(user, client, missing);
   };

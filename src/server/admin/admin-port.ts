@@ -41,6 +41,7 @@ import {
 } from './members.ts';
 import { pageResponse } from './page.ts';
 import type { Readiness, ReadinessWatch } from './readiness.ts';
+import { targetOf } from './request-target.ts';
 import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, readBody, sendResponse } from './responses.ts';
 import { createSnapshotHandler } from './snapshot.ts';
 
@@ -197,11 +198,11 @@ async function openPort(
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
     // The archiver compares this with the log's timestamps, so both must come from one clock.
     response.setHeader('date', new Date(options.clock.wallMs()).toUTCString());
-    const [path = '/', ...query] = (request.url ?? '/').split('?');
+    const { path, query } = targetOf(request);
     const { permission, handle, parameters = [] } = findEndpoint(routes, path, request.method);
     const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
     if ('status' in caller) return sendResponse(response, caller);
-    const rejection = permission === 'admin' ? rejectionOfQuery(query.join('?'), parameters) : null;
+    const rejection = permission === 'admin' ? rejectionOfQuery(query, parameters) : null;
     if (rejection !== null) return sendResponse(response, rejection);
     const run = () => handle(request, response, caller);
     // Probes are exempt from the request limit, so nothing would bound how many of them wait.
@@ -345,8 +346,8 @@ async function renderMetrics({ read, denials, stalls, getDiagnostics }: AdminPor
   return formatMetrics({ ...read(), denials, stalls, slowRequests: getDiagnostics?.()?.slowRequests });
 }
 
-function rejectionOfQuery(query: string, accepted: readonly string[]): AdminResponse | null {
-  const unknown = [...new URLSearchParams(query).keys()].find((name) => !accepted.includes(name));
+function rejectionOfQuery(query: URLSearchParams, accepted: readonly string[]): AdminResponse | null {
+  const unknown = [...query.keys()].find((name) => !accepted.includes(name));
   if (unknown === undefined) return null;
   const remedy = accepted.length === 0 ? 'Send no parameters.' : `Send only ${accepted.join(', ')}.`;
   return errorResponse(400, `the parameter ${previewValue(unknown)} is unknown; nothing was changed`, remedy);

@@ -4,6 +4,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { LogExport } from '../../replica/snapshots/log-export.ts';
 import { CLUSTER_ID_HEADER, encodeLogFrame } from './log-frames.ts';
+import { targetOf } from './request-target.ts';
 import { errorResponse, responseFromError, sendResponse } from './responses.ts';
 import { streamBackup, waitForEvent, writeHead } from './snapshot.ts';
 
@@ -64,7 +65,7 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
 }
 
 async function sendLog(log: LogExport, request: IncomingMessage, response: ServerResponse, clock: Clock) {
-  const from = new URLSearchParams(request.url?.split('?', 2)[1]).get('from') ?? '';
+  const from = targetOf(request).query.get('from') ?? '';
   if (!/^[1-9]\d{0,15}$/.test(from) || !Number.isSafeInteger(Number(from))) {
     const remedy = 'Pass the index of the first entry to send, as in /log?from=1.';
     return sendResponse(response, errorResponse(400, '`from` must be a positive integer', remedy));

@@ -3,6 +3,7 @@ import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Backup, Replica } from '../../replica/replica.ts';
+import { targetOf } from './request-target.ts';
 import { errorResponse, responseFromError, sendResponse } from './responses.ts';
 
 /**
@@ -49,7 +50,7 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
       );
       return sendResponse(response, rejection);
     }
-    const stale = new URLSearchParams(request.url?.split('?', 2)[1]).get('stale') ?? 'false';
+    const stale = targetOf(request).query.get('stale') ?? 'false';
     const isStale = /^(|1|true)$/i.test(stale);
     if (!isStale && !/^(0|false)$/i.test(stale))
       return sendResponse(

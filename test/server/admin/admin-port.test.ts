@@ -767,6 +767,7 @@ describe('/snapshot', () => {
     ['stale=false', [false]],
     ['stale=true', [true]],
     ['stale=no', []],
+    ['stale=true?x', []],
     ['at=1h', []],
   ])('with ?%s, requests these stale backups: %j', async (query, expected) => {
     const backup = vi.fn((_: BackupOptions) => Promise.reject(new RaftkvError('NOT_DONE', 'no backup')));
