@@ -14,6 +14,8 @@ export interface DecodingOptions {
   readonly allowsNul?: boolean;
   /** Replaces invalid bytes with U+FFFD, for formats that are ASCII except for comments. */
   readonly allowsInvalidBytes?: boolean;
+  /** Accepts UTF-16 without a byte order mark. JSON starts with an ASCII character, whose high byte is zero. */
+  readonly isJson?: boolean;
 }
 
 const UTF16_MARK_BYTES = 2;
@@ -62,7 +64,7 @@ class LineDecoder {
       this.#head = bytes;
       return;
     }
-    this.#decoder ??= new TextDecoder(getBOMEncoding(bytes) ?? 'utf-8', { fatal: !this.#options.allowsInvalidBytes });
+    this.#decoder ??= new TextDecoder(this.#encodingOf(bytes), { fatal: !this.#options.allowsInvalidBytes });
     for (let start = 0; start < bytes.length; ) {
       const lineFeed = bytes.indexOf(LINE_FEED, start);
       // In little-endian UTF-16, a line feed has a second byte.
@@ -71,6 +73,12 @@ class LineDecoder {
       start = end;
     }
     if (isLast) yield this.#decodePart(this.#decoder, Buffer.alloc(0), false);
+  }
+
+  #encodingOf(head: Buffer): string {
+    const zeroAt = this.#options.isJson ? head.subarray(0, UTF16_MARK_BYTES).indexOf(0) : -1;
+    if (zeroAt !== -1) return zeroAt === 0 ? 'utf-16be' : 'utf-16le';
+    return getBOMEncoding(head) ?? 'utf-8';
   }
 
   #decodePart(decoder: TextDecoder, bytes: Buffer, stream: boolean): string {

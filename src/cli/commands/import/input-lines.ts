@@ -14,26 +14,6 @@ export interface InputLine {
 const LINE_BREAK = /\r\n?|\n/;
 /** Ctrl-Z, which `copy` on Windows appends when it joins files. */
 const END_OF_FILE = '\x1a';
-const UTF16_UNIT_BYTES = 2;
-
-/** Adds the byte order mark to UTF-16 that has none. JSON starts with an ASCII character, whose high byte is zero. */
-export async function* markUtf16(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  /** Null once the first character has been checked. */
-  let head: Buffer | null = Buffer.alloc(0);
-  for await (const chunk of input) {
-    if (head === null) {
-      yield chunk;
-      continue;
-    }
-    head = Buffer.concat([head, chunk]);
-    if (head.length < UTF16_UNIT_BYTES) continue;
-    if (head[0] === 0) yield Buffer.of(0xfe, 0xff);
-    else if (head[1] === 0) yield Buffer.of(0xff, 0xfe);
-    yield head;
-    head = null;
-  }
-  if (head !== null) yield head;
-}
 
 /**
  * Yields the lines of each chunk of input. Accepts byte order marks and all kinds of line breaks.

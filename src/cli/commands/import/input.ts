@@ -17,7 +17,7 @@ import { keyText } from '../../terminal/output.ts';
 import { ConsulLineDetector } from './consul-lines.ts';
 import { type DumpFormat, decodeKey, type ImportFormat, readDump, skipItemsRemedy } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
-import { markUtf16, readLines } from './input-lines.ts';
+import { readLines } from './input-lines.ts';
 import { ImportWarnings, quoteKey } from './warnings.ts';
 
 /** Validates the whole input of `raftkv import`, and keeps its items in temporary files, since a pipe is read once. */
@@ -80,7 +80,7 @@ export class ImportInput {
   load(input: AsyncIterable<Buffer>, onProgress: () => void): Promise<void> {
     const { format } = this.#options;
     return explainForeignInput(input, format, async (chunks) => {
-      const text = decodeStream(markUtf16(chunks));
+      const text = decodeStream(chunks, { isJson: true });
       try {
         if (format === 'jsonl') await this.#loadLines(text, onProgress);
         else await this.#loadDump(text, format);

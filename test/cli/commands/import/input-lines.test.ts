@@ -1,13 +1,13 @@
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
-import { markUtf16, readLines } from '../../../../src/cli/commands/import/input-lines.ts';
+import { readLines } from '../../../../src/cli/commands/import/input-lines.ts';
 import { decodeStream } from '../../../../src/config/text-decoding.ts';
 
 async function linesOf(bytes: Buffer, chunkBytes: number) {
   const chunks = [];
   for (let at = 0; at < bytes.length; at += chunkBytes) chunks.push(bytes.subarray(at, at + chunkBytes));
   const lines = [];
-  for await (const batch of readLines(decodeStream(markUtf16(Readable.from(chunks))), 20)) lines.push(...batch);
+  for await (const batch of readLines(decodeStream(Readable.from(chunks), { isJson: true }), 20)) lines.push(...batch);
   return lines;
 }
 
