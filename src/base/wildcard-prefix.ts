@@ -9,7 +9,7 @@ export function rejectWildcardPrefix(prefix: string): void {
   if (!prefix.endsWith('*')) return;
   throw new RaftkvError(
     'REQUEST_REFUSED',
-    `the prefix ${JSON.stringify(prefix)} selects nothing, and * is not a wildcard`,
+    `nothing was found with the prefix ${JSON.stringify(prefix)}, and * is not a wildcard`,
     'Leave out the *. A prefix selects every key that starts with it.',
   );
 }

@@ -16,7 +16,10 @@ const CLUSTER = 'shop';
 /** Returns a function that runs `raftkv` with a configuration of these client ports, logged in as `user`. */
 export function commandFor(ports: readonly number[], user?: string) {
   const config = configFor(ports, user);
-  return (...args: string[]) => runCommandInProcess([...args, '--config', config]);
+  return (...args: string[]) => {
+    const optionsEnd = args.includes('--') ? args.indexOf('--') : args.length;
+    return runCommandInProcess(args.toSpliced(optionsEnd, 0, '--config', config));
+  };
 }
 
 /** Writes a configuration file and returns its path. */

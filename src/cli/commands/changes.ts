@@ -16,6 +16,7 @@ import {
 } from '../history/selection.ts';
 import { atReadersPace, waitForReader } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
+import { checkEmptySelection } from '../terminal/empty-selection.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
 import { writeOutputInBackground } from '../terminal/standard-streams.ts';
 
@@ -61,8 +62,9 @@ export async function changesCommand(
     const flushAtMs = await listChanges(waitingForReader(history), selection, printChange, onProgress);
     progress.end();
     if (rows === 0) {
+      checkEmptySelection(options.prefix);
       printError(describeNoMatch(selection));
-      printWildcardHint(key ?? options.prefix);
+      printWildcardHint(key);
     }
     if (selection.untilMs !== undefined || flushAtMs === Number.POSITIVE_INFINITY) return;
     // With `2>&1`, the warning would overtake the queued rows.

@@ -12,8 +12,9 @@ import { newestStatus } from '../../admin/members.ts';
 import { fetchAllStatuses } from '../../admin/node-status.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from '../../terminal/exit-codes.ts';
-import { describeError, EXIT_USAGE, printError, printWildcardHint } from '../../terminal/output.ts';
+import { describeError, EXIT_USAGE, keyText, printError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { formatKey } from './keys.ts';
 import type { StoreResult } from './store-commands.ts';
@@ -55,7 +56,7 @@ export async function deletePrefix(job: PrefixDeletion): Promise<StoreResult> {
   };
   if (signal.aborted) return unchanged('nothing was deleted');
   if (matches.items === 0) {
-    printWildcardHint(prefix);
+    checkEmptySelection(keyText(prefix));
     return unchanged('not found');
   }
   const amount = `${formatCountWithNoun(matches.items, 'item')} (${bytesText(matches.bytes)})`;

@@ -4,9 +4,10 @@ import type { Item, RaftkvClient } from '../../../client/api.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { CommandError } from '../../terminal/exit-codes.ts';
 import { STOP_GRACE_SECONDS } from '../../terminal/options.ts';
-import { EXIT_OK, printWildcardHint } from '../../terminal/output.ts';
+import { EXIT_OK } from '../../terminal/output.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
 import { reportOutages } from './follow-output.ts';
 import { itemToJson } from './store-commands.ts';
@@ -32,7 +33,7 @@ export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<numb
     try {
       const subscription = await client.follow(job.prefix, { exact: job.exact, signal });
       timer = reportOutages(subscription);
-      if (subscription.items.size === 0) printWildcardHint(job.prefix);
+      if (!job.exact && subscription.items.size === 0) checkEmptySelection(job.prefix);
       let hasRun = false;
       for await (const _ of subscription) {
         await runOnce(job, subscription.items, supervision).catch((error: unknown) => {

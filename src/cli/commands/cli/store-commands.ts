@@ -8,14 +8,8 @@ import type { AssembledClient, Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
-import {
-  EXIT_FAILURE,
-  formatTable,
-  outputClosed,
-  printHint,
-  printWildcardHint,
-  UsageError,
-} from '../../terminal/output.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
+import { EXIT_FAILURE, formatTable, outputClosed, printHint, UsageError } from '../../terminal/output.ts';
 import { writeOutputInBackground } from '../../terminal/standard-streams.ts';
 import { showChanges } from './follow-output.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
@@ -219,7 +213,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     async run({ locks }, [prefix]) {
       const found = await locks(argumentText(prefix));
       if (found !== null) return { ...found, isSuccess: true };
-      printWildcardHint(argumentText(prefix));
+      checkEmptySelection(argumentText(prefix));
       return remarkResult('none', []);
     },
   },
@@ -232,7 +226,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       const signal = AbortSignal.any([interrupted, outputClosed]);
       try {
         const copy = await client.follow(argumentText(prefix), { exact, signal });
-        if (copy.items.size === 0) printWildcardHint(argumentText(prefix));
+        if (!exact && copy.items.size === 0) checkEmptySelection(argumentText(prefix));
         await showChanges(copy, (key, item) => show(formatItem(key, item)), signal);
       } catch (error) {
         if (!signal.aborted) throw error;
@@ -364,8 +358,8 @@ function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): strin
 }
 
 function explainEmptyListing(prefix: string | Buffer | undefined, pattern?: KeyPattern): void {
-  printWildcardHint(argumentText(prefix));
-  if (pattern !== undefined) printHint(`Note: ${MATCH_NOTE}`);
+  if (pattern !== undefined || argumentText(prefix).endsWith('*')) printHint(`Note: ${MATCH_NOTE}`);
+  checkEmptySelection(argumentText(prefix));
 }
 
 function parsePrefixToDelete(text: string, isBase64: boolean): string {

@@ -9,12 +9,12 @@ import { currentLogin } from '../../admin/credentials.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
-import { rejectWildcardPrefix } from '../../files/wildcard-prefix.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../../terminal/output.ts';
 import { createProgressLine } from '../../terminal/progress-line.ts';
 import { loadSourceAccess, type SourceOptions } from './access.ts';
 import { openItemReader } from './item-reader.ts';
-import { type CopyJob, hasKeysWith, listItems } from './listing.ts';
+import { type CopyJob, listItems } from './listing.ts';
 import { type CopySummary, describeProgress, describeRun, isComplete, summaryToJson } from './report.ts';
 import { copyItems, type Logins, newCounts } from './run.ts';
 import { type CopyTarget, createTarget } from './target.ts';
@@ -67,14 +67,14 @@ async function runCopy(
   job: CopyJob & Logins,
   target: CopyTarget,
   storeBytesMax: number,
-  { from, dryRun: isDryRun, json }: CopyOptions,
+  { from, prefix, dryRun: isDryRun, json }: CopyOptions,
   cluster: string,
 ): Promise<CopySummary> {
   const progress = createProgressLine(process.stderr);
   const neededBytes = await listItems({ ...job, onProgress: (what) => progress.show('listing', what) });
   progress.end();
-  if (job.file.lineCount === 0) await rejectWildcardPrefix(job.prefix, (prefix) => hasKeysWith(job, prefix));
   if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
+  if (job.file.lineCount === 0) checkEmptySelection(prefix);
   if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);
 
   const counts = newCounts();

@@ -5,7 +5,7 @@ import { encodeKey } from '../../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
 import { decodeKey, isUnsupported, listPage, MORE_PAGES } from '../../admin/listing.ts';
 import { connectServer, readStats, requestLine, type ServerAccess } from '../../admin/text-connection.ts';
-import { LineFile } from '../../files/line-file.ts';
+import type { LineFile } from '../../files/line-file.ts';
 
 /** Lists the keys of the source of `raftkv copy`, and spools them to a temporary file. */
 
@@ -94,20 +94,6 @@ export async function listItems(job: ListingJob): Promise<number> {
     }
   }
   return 0;
-}
-
-/** Whether the source lets the user list any key with this prefix. @throws RaftkvError see `TextConnection.send` */
-export async function hasKeysWith(job: CopyJob, prefix: string): Promise<boolean> {
-  const file = new LineFile();
-  try {
-    await listItems({ ...job, prefix, file, onProgress() {} });
-    return file.lineCount > 0;
-  } catch (error) {
-    if (error instanceof RaftkvError && error.code === 'REQUEST_REFUSED') return false;
-    throw error;
-  } finally {
-    file.close();
-  }
 }
 
 /**

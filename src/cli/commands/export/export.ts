@@ -4,15 +4,15 @@ import { loadClientTarget, type TargetOptions } from '../../admin/client-target.
 import { parsePrefix } from '../../admin/listing.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
-import { rejectWildcardPrefix } from '../../files/wildcard-prefix.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { Command } from '../../terminal/command.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
 import { neverBlockOn } from '../../terminal/standard-streams.ts';
-import { ExportedItems, type ExportSource, type ItemSink } from './exported-items.ts';
-import { hasKeysWith, readCluster } from './live-source.ts';
+import { ExportedItems, type ItemSink } from './exported-items.ts';
+import { readCluster } from './live-source.ts';
 import { readBackupFile, readPastMoment } from './past-sources.ts';
 
 /**
@@ -60,7 +60,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
   try {
     const source = await readSource(options, command, { prefix, items, onProgress });
     progress.end();
-    if (items.receivedCount === 0) await rejectWildcardPrefix(prefix, source.hasKeysWith);
+    if (items.receivedCount === 0) checkEmptySelection(options.prefix);
     let count = 0;
     const chunks = toChunks(items.lines(), (lines) => {
       count = lines;
@@ -70,7 +70,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
     else await publishFile(file, (tempFile) => writeChunks(tempFile, chunks));
     progress.end();
     printError(
-      `Exported ${formatCountWithNoun(count, 'item')} from ${source.description}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`,
+      `Exported ${formatCountWithNoun(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`,
     );
   } finally {
     progress.end();
@@ -78,7 +78,8 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
   }
 }
 
-async function readSource(options: ExportOptions, command: Command, sink: ItemSink): Promise<ExportSource> {
+/** Returns a description of the source. */
+async function readSource(options: ExportOptions, command: Command, sink: ItemSink): Promise<string> {
   const { backup, at, archive } = options;
   if (backup !== undefined) return readBackupFile(backup, sink);
   if (at !== undefined) return readPastMoment(historyOptionsOf(options, command), at, sink);
@@ -86,7 +87,7 @@ async function readSource(options: ExportOptions, command: Command, sink: ItemSi
   if (options.offline) throw new UsageError('--offline needs --at, with a time or `latest`');
   const target = await loadClientTarget(options);
   await readCluster(target.nodes, sink);
-  return { description: `cluster ${target.cluster}`, hasKeysWith: (prefix) => hasKeysWith(target.nodes, prefix) };
+  return `cluster ${target.cluster}`;
 }
 
 /** @param onChunk receives the number of lines so far */

@@ -12,13 +12,6 @@ export interface ItemSink {
   readonly onProgress: () => void;
 }
 
-/** A source whose items have been read. */
-export interface ExportSource {
-  readonly description: string;
-  /** Whether any key starts with this latin1 string, which may be shorter than the exported prefix. */
-  hasKeysWith(prefix: string): boolean | Promise<boolean>;
-}
-
 /** Collects the items of an export in any order, in bounded memory. The last change to a key wins. */
 export class ExportedItems {
   readonly #sorter = new LineSorter();

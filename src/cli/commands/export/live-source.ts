@@ -1,7 +1,6 @@
 import { RaftkvError } from '../../../base/errors.ts';
-import { isDenial } from '../../../client/nodes/outcomes.ts';
 import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { listPage, parseListingLine, prefixArgument } from '../../admin/listing.ts';
+import { parseListingLine, prefixArgument } from '../../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import type { ItemSink } from './exported-items.ts';
 
@@ -21,18 +20,6 @@ export function readCluster(nodes: readonly ServerAccess[], sink: ItemSink): Pro
     sink.items.clear();
     const lastLine = await readUntilConsistent(server, sink);
     if (!lastLine.startsWith('EN ')) throw replyError(lastLine, DENIED_REMEDY);
-  });
-}
-
-/** Whether the user can list any key with this prefix. @throws RaftkvError see `withAnyNode` */
-export function hasKeysWith(nodes: readonly ServerAccess[], prefix: string): Promise<boolean> {
-  return withAnyNode(nodes, async (server) => {
-    let hasKeys = false;
-    const lastLine = await listPage(server, prefix, '', '', () => {
-      hasKeys = true;
-    });
-    if (lastLine.startsWith('EN') || isDenial(lastLine)) return hasKeys;
-    throw replyError(lastLine, DENIED_REMEDY);
   });
 }
 

@@ -4,17 +4,16 @@ import { readBackup } from '../../history/backup-file.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';
 import { readStateAt } from '../../history/state-at.ts';
-import type { ExportSource, ItemSink } from './exported-items.ts';
+import type { ItemSink } from './exported-items.ts';
 
-/** The sources of `export --backup` and `export --at`. Each loads a whole store. */
+/** The sources of `export --backup` and `export --at`. Each loads a whole store, and returns its description. */
 
 /** @throws RaftkvError see `readBackup` */
-export async function readBackupFile(file: string, sink: ItemSink): Promise<ExportSource> {
+export async function readBackupFile(file: string, sink: ItemSink): Promise<string> {
   const { head, state } = await readBackup(file);
   readItemsAt(state, state.timeMs, sink);
   const time = state.timeMs === 0 ? '' : ` as of ${formatTime(state.timeMs)}`;
-  const description = `a ${head.isStale ? 'stale ' : ''}backup of cluster ${head.clusterName}${time} (entry ${head.index})`;
-  return { description, hasKeysWith: (prefix) => hasKeysWith(state, prefix) };
+  return `a ${head.isStale ? 'stale ' : ''}backup of cluster ${head.clusterName}${time} (entry ${head.index})`;
 }
 
 /** @throws RaftkvError see `readStateAt` */
@@ -22,16 +21,10 @@ export async function readPastMoment(
   source: HistoryOptions,
   at: TimeOption | 'latest',
   sink: ItemSink,
-): Promise<ExportSource> {
+): Promise<string> {
   const { stateMachine, clusterName, timeMs } = await readStateAt(source, at);
   readItemsAt(stateMachine, timeMs, sink);
-  const description = `cluster ${clusterName} as of ${formatTime(timeMs)} (entry ${stateMachine.appliedIndex})`;
-  return { description, hasKeysWith: (prefix) => hasKeysWith(stateMachine, prefix) };
-}
-
-function hasKeysWith(state: StateMachine, prefix: string): boolean {
-  for (const [key] of state.entries()) if (key.startsWith(prefix)) return true;
-  return false;
+  return `cluster ${clusterName} as of ${formatTime(timeMs)} (entry ${stateMachine.appliedIndex})`;
 }
 
 /** @param timeMs may be later than the last entry, so expiration and a delayed flush may have taken effect since */

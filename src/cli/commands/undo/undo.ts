@@ -10,11 +10,11 @@ import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.t
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
-import { rejectWildcardPrefix } from '../../files/wildcard-prefix.ts';
 import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
 import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkSelectors, describeSelection, emptySelectorError, selectionOf } from '../../history/selection.ts';
 import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import {
   describeError,
   EXIT_FAILURE,
@@ -22,7 +22,6 @@ import {
   print,
   printData,
   printError,
-  printWildcardHint,
   UsageError,
 } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
@@ -64,28 +63,13 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
         printError(`The history starts at ${formatTime(startMs)}, so earlier changes are not selected.`);
       const settings = await readLimits(nodes);
       const { force, splitTransactions } = options;
-      const planOptions = { ...settings, force, splitTransactions, values, onProgress };
-      const plan = await planUndo(history, selection, planOptions);
-      if (plan.span === null) {
-        // The store cannot tell, because the mistake may have deleted every key with the prefix.
-        const hasChangesWith = (prefix: string) => selectsAny(planUndo(history, { ...selection, prefix }, planOptions));
-        await rejectWildcardPrefix(selection.prefix ?? '', hasChangesWith, 'key in the selected changes');
-      }
+      const plan = await planUndo(history, selection, { ...settings, force, splitTransactions, values, onProgress });
       return { selection, plan, ...settings };
     });
+    if (plan.span === null) checkEmptySelection(options.prefix);
     return await previewOrApply({ options, selection, plan, nodes, values, itemBytesMax });
   } finally {
     values.close();
-  }
-}
-
-async function selectsAny(planning: Promise<Plan>): Promise<boolean> {
-  try {
-    return (await planning).span !== null;
-  } catch (error) {
-    // The selection has more keys than a plan can hold.
-    if (error instanceof RaftkvError && error.code === 'REQUEST_REFUSED') return true;
-    throw error;
   }
 }
 
@@ -113,7 +97,6 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
   const { options, selection, plan, itemBytesMax } = undo;
   const outsideCount = writesOutsidePrefix(plan, selection).count;
   if (!options.json) printData(describePlan(plan, selection));
-  if (plan.span === null) printWildcardHint(options.prefix);
   const isRefused = outsideCount > 0 && !(await mayWriteOutsidePrefix(options, outsideCount));
   const rerun = isRefused ? null : rerunCommand(options, plan);
   const shouldApply = options.apply && !isRefused;

@@ -5,7 +5,8 @@ import { loadClientTarget, type TargetOptions } from '../../admin/client-target.
 import { parsePrefix } from '../../admin/listing.ts';
 import { describeMissing, discoverMembers, findUnlocated } from '../../admin/members.ts';
 import { hasFailed, type NodeReport } from '../../admin/node-status.ts';
-import { jsonText, printData, printError, printWildcardHint, UsageError } from '../../terminal/output.ts';
+import { checkEmptySelection } from '../../terminal/empty-selection.ts';
+import { jsonText, printData, printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
 import { sampleActivity } from './sample.ts';
@@ -50,10 +51,10 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
     const scan = await scanStore(nodes, scope, showListing);
     const report = { cluster: target.cluster, ...scan, users, activity };
     progress.end();
+    if (report.tree.items === 0) checkEmptySelection(prefix);
     if (activity !== null || users.length > 0)
       warnOfMissingMembers(reports, config ? 'cluster.json' : 'the URL or directory');
     printData(json ? jsonText(usageJson(report)) : describeUsage(report));
-    if (report.tree.items === 0) printWildcardHint(prefix);
   } finally {
     progress.end();
   }

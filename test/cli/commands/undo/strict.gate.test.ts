@@ -168,22 +168,28 @@ it('advises --split-transactions before --force if the conflict is another key o
   expect({ ...state, total: await shop.get('split-total') }).toEqual({ bad: null, good: 'paid', total: '2' });
 });
 
-describe('an undo whose --prefix has a * and selects nothing', () => {
-  it('is refused if the text before the * selects changes, even if their keys are gone', async () => {
+describe('an undo whose --prefix ends in *', () => {
+  it('is refused if it selects nothing', async () => {
     await shop.set('gone:1', 'x');
     await deploy.request('delete gone:1\r\n');
     for (const args of [[], ['--apply'], ['--apply', '--json']]) {
       const result = await cluster.command('undo', '--user', 'deploy', '--prefix', 'gone:*', ...args);
-      const stderr = expect.stringMatching(/not a wildcard.*"gone:"/s);
+      const stderr = expect.stringMatching(/"gone:\*".*not a wildcard/);
       expect(result).toMatchObject({ code: 1, stdout: '', stderr });
     }
     expect(await shop.get('gone:1')).toBeNull();
   });
 
-  it('succeeds if that text selects none either', async () => {
-    await shop.set('kept:1', 'x');
-    expect(await cluster.command('undo', '--user', 'deploy', '--prefix', 'kept:*', '--apply')).toMatchObject({
-      code: 0,
-    });
+  it('restores keys that contain the *', async () => {
+    await shop.set('kept:*1', 'x');
+    await deploy.request('delete kept:*1\r\n');
+    const { code } = await cluster.command('undo', '--user', 'deploy', '--prefix', 'kept:*', '--apply');
+    expect({ code, value: await shop.get('kept:*1') }).toEqual({ code: 0, value: 'x' });
   });
+});
+
+it('raftkv changes refuses a --prefix that ends in * and selects nothing, but not such a key', async () => {
+  const refusal = { code: 1, stdout: '', stderr: expect.stringContaining('not a wildcard') };
+  expect(await cluster.command('changes', '--prefix', 'none:*')).toMatchObject(refusal);
+  expect(await cluster.command('changes', 'none:*')).toMatchObject({ code: 0 });
 });
