@@ -154,6 +154,9 @@ function fillScratchCommand(
   const known = ['op', 'key', ...requiredFields, ...optionalFields];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
   if (unknown !== undefined) return `${previewValue(unknown)} is not a field of this operation`;
+  const illFormed = ['key', 'value'].find((name) => hasLoneSurrogate(fields[name]));
+  if (illFormed !== undefined)
+    return `${illFormed} is not valid Unicode, because it has half of a surrogate pair; send other bytes in ${illFormed}Base64`;
   const key = readTextOrBase64(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
@@ -186,6 +189,11 @@ const NO_BYTES = Buffer.alloc(0);
 function toDecimalString(value: unknown): string {
   if (typeof value === 'string') return value;
   return Number.isSafeInteger(value) ? `${value}` : '';
+}
+
+/** A JSON escape can spell a lone surrogate, but UTF-8 cannot: it would be stored as U+FFFD. */
+function hasLoneSurrogate(text: unknown): boolean {
+  return typeof text === 'string' && /\p{Surrogate}/u.test(text);
 }
 
 /** Reads `name` as text or `nameBase64` as base64. Returns null unless exactly one of them is present and valid. */

@@ -29,6 +29,12 @@ describe('the body of a transaction', () => {
       expect(read(JSON.stringify({ ...valid, [name]: null })), name).toMatch(/^operation 1: /);
   });
 
+  it('is rejected if a key or value has half of a surrogate pair, which UTF-8 cannot represent', () => {
+    expect(read('{"op":"set","key":"a\\udcff","value":"1"}')).toMatch(/^operation 1: key is not valid Unicode/);
+    expect(read('{"op":"set","key":"a","value":"\\ud83d"}')).toMatch(/^operation 1: value is not valid Unicode/);
+    expect(read('{"op":"set","key":"\\ud83d\\ude42","value":"\\ud83d\\ude42\\ufffd"}')).toBe(1);
+  });
+
   it('is rejected if it has an unknown field', () => {
     expect(read('{"op":"incr","key":"a","value":"1"}')).toBe('operation 1: "value" is not a field of this operation');
     expect(read('{"op":"incr","key":"a","byBase64":5}')).toBe(
