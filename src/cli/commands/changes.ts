@@ -6,7 +6,7 @@ import { requireRange } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import { formatKey, formatState, formatUser, stateJson } from '../history/format.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../history/locate.ts';
-import { warnOfPendingFlush, withHistory } from '../history/replay-access.ts';
+import { noteHistoryStart, warnOfPendingFlush, withHistory } from '../history/replay-access.ts';
 import {
   checkSelectors,
   describeNoMatch,
@@ -46,6 +46,7 @@ export async function changesCommand(
     checkCoverage(history, selection);
     const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
     printError(`Listing changes${describeSelection(selection)} (time zone: ${zone}).`);
+    noteHistoryStart(selection, history.ranges[0]);
     const idColumns = `${history.ranges.at(-1)?.lastIndex}.000`.length;
     let rows = 0;
     const printChange = (change: Change) => {

@@ -1,6 +1,7 @@
 import { isMissingFile, wasPruned } from '../../archive/catalog.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import type { History } from '../../replay/history.ts';
+import type { Selection } from '../../replay/changes.ts';
+import type { History, RestorableRange } from '../../replay/history.ts';
 import type { ReplayOptions } from '../../replay/replay.ts';
 import { formatTime } from '../../replay/times.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
@@ -44,6 +45,12 @@ export async function withHistory<Result>(
     }
     printError('The archiver has pruned files that were being read. Starting again.');
   }
+}
+
+/** A selection without a start seems to cover the cluster's whole life, so this says if `range` begins later. */
+export function noteHistoryStart({ ids, sinceMs }: Selection, range: RestorableRange | undefined): void {
+  if ((ids ?? sinceMs) !== undefined || range === undefined || range.firstTimeMs === 0) return;
+  printError(`The history starts at ${formatTime(range.firstTimeMs)}, so earlier changes are not selected.`);
 }
 
 /** Warns if `flushAtMs` is the time of a pending delayed flush. */

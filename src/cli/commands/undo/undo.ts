@@ -3,7 +3,6 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { formatCountWithNoun } from '../../../base/format.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
 import type { Selection } from '../../../replay/changes.ts';
-import { formatTime } from '../../../replay/times.ts';
 import { type ApplyJob, applyUndo, isAtomic } from '../../../undo/apply.ts';
 import { type Plan, planUndo } from '../../../undo/plan.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
@@ -11,7 +10,7 @@ import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientConfig } from '../../admin/client-config.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
-import { warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
+import { noteHistoryStart, warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkSelectors, describeSelection, emptySelectorError, selectionOf } from '../../history/selection.ts';
 import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
 import { checkEmptySelection } from '../../terminal/empty-selection.ts';
@@ -58,9 +57,7 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
       const selection = selectionOf(options, skew);
       if (options.apply) requireMeaningfulTimes(selection, skew);
       printError(`Selecting changes${describeSelection(selection)}.`);
-      const startMs = history.ranges.at(-1)?.firstTimeMs ?? 0;
-      if ((selection.ids ?? selection.sinceMs) === undefined && startMs > 0)
-        printError(`The history starts at ${formatTime(startMs)}, so earlier changes are not selected.`);
+      noteHistoryStart(selection, history.ranges.at(-1));
       const settings = await readLimits(nodes);
       const { force, splitTransactions } = options;
       const plan = await planUndo(history, selection, { ...settings, force, splitTransactions, values, onProgress });

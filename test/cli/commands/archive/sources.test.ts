@@ -147,6 +147,13 @@ describe('pruning', () => {
     expect((await world.command('changes')).stdout).toContain('set a');
   });
 
+  it('makes `changes` say where the history starts, if the nodes have compacted their logs too', async () => {
+    expect((await world.command('changes', 'a')).stderr).not.toContain('The history starts');
+    await prune();
+    world.node.compact();
+    expect(await world.command('changes', 'a')).toMatchObject({ stdout: '', stderr: has('The history starts at') });
+  });
+
   it('still reaches the present if the older entries cannot be downloaded', async () => {
     world.node.compact();
     set('c', 'x');
