@@ -102,14 +102,14 @@ function rejectVersionLookalike(program: Command, args: readonly string[]): void
 }
 
 function createInvocation(command: PlainCommand, args: readonly string[]): Invocation {
-  const { config, json, detailedExitCodes } = command.opts();
+  const { config, json } = command.opts();
   const configSource = command.getOptionValueSource('config');
   return {
     config: configSource === 'default' ? undefined : config,
     hasConfigOption: configSource === 'cli',
     isJson: json,
     hasDetailedExitCodes: ['cli', 'lock'].includes(command.name()),
-    isUnderLock: command.name() === 'cli' && process.env['RAFTKV_LOCK_KEY'] !== undefined && !detailedExitCodes,
+    isUnderLock: command.name() === 'cli' && process.env['RAFTKV_LOCK_KEY'] !== undefined,
     literalArgumentCount: args.includes('--') ? args.length - args.indexOf('--') - 1 : undefined,
   };
 }
