@@ -177,8 +177,8 @@ function itemOperations(transaction: Transaction): ItemOperations {
       if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is not a number`);
       const sum = BigInt(text.trim()) + BigInt(by);
       const value = sum < 0n ? 0n : BigInt.asUintN(64, sum);
-      const { flags, ttlSeconds } = item ?? { flags: 0, ttlSeconds: options?.ttlSeconds ?? null };
-      set(key, `${value}`, { flags, ...(ttlSeconds !== null && { ttlSeconds: Math.max(1, ttlSeconds) }) });
+      // The TTL that was read is rounded up, so writing it back would keep a busy counter from ever expiring.
+      set(key, `${value}`, item === null ? { ttlSeconds: options?.ttlSeconds } : { flags: item.flags, keepTtl: true });
       return value;
     },
   };
