@@ -33,7 +33,7 @@ it('runs a cron job until it has succeeded on one machine', async () => {
 it.each([
   ['cli --url raftkv://app@127.0.0.1:CLOSED get a', 76],
   ['cli --url nonsense get a', 76],
-  ['cli --url raftkv://app@127.0.0.1:CLOSED --detailed-exit-codes get a', 69],
+  ['cli --url raftkv://app@127.0.0.1:CLOSED --detailed-exit-codes get a', 76],
   ['cli get missing', 1],
 ])('does not report a job that `raftkv %s` ended as one that did not run', async (command, exitCode) => {
   const line = `raftkv lock job -- sh -ec 'echo started; raftkv ${command.replace('CLOSED', `${closedPort()}`)}'`;
@@ -108,5 +108,15 @@ it.runIf(spawnSync('jq', ['--version']).status === 0)(
     expect(results).toEqual(words.map(() => [0, '']));
     expect((await machine.run('raftkv cli get list'))[1].split(',').sort()).toEqual(words);
     expect((await machine.run('RAFTKV_PASSWORD=wrong ./append.sh list e'))[0]).toBe(65);
+  },
+);
+
+it.runIf(spawnSync('jq', ['--version']).status === 0)(
+  'appends to any text, and leaves other values alone',
+  async () => {
+    await machine.run(`./append.sh dash - && ./append.sh dash - && printf '\\377' | raftkv cli set bytes -`);
+    expect(await machine.run('raftkv cli get dash')).toEqual([0, '-,-']);
+    expect(await machine.run('./append.sh bytes a 2>&1')).toEqual([5, expect.stringContaining('not text')]);
+    expect((await machine.run('raftkv cli get --json bytes'))[1]).toContain('"value":"/w=="');
   },
 );

@@ -2,7 +2,6 @@ import { KEY_BYTES_MAX } from '../../client/arguments.ts';
 import { parseMetaFlags } from '../../client/items.ts';
 import { base64Key } from '../../memcached/encoding.ts';
 import { UsageError } from '../terminal/output.ts';
-import type { TextConnection } from './text-connection.ts';
 
 /**
  * Helpers for the `list` and `follow` commands. Keys are latin1 strings (one character per byte), which sort in byte
@@ -22,33 +21,6 @@ export interface ListingEntry {
   readonly valueBytes: number;
   /** Unix time in milliseconds; `Infinity` if the item never expires. */
   readonly expiresAtMs: number;
-}
-
-/** The last line of a page that is not the last one. */
-export const MORE_PAGES = 'EN m';
-
-/**
- * Requests one page of a listing. Returns its last line: `EN`, `MORE_PAGES` or an error.
- * @param after the last key of the previous page; empty for the first page
- * @throws RaftkvError see `TextConnection.send`
- */
-export async function listPage(
-  server: TextConnection,
-  prefix: string,
-  after: string,
-  flags: string,
-  onEntry: (entry: ListingEntry, line: string, value: Buffer | null) => void,
-): Promise<string> {
-  let lastLine = '';
-  const cursor = after === '' ? '' : ` A${base64Key(after)}`;
-  const request = `list ${prefixArgument(prefix)} b ${flags}`.trimEnd();
-  await server.send(`${request}${cursor}\r\n`, (line, value) => {
-    const isItem = line.startsWith('HD ') || line.startsWith('VA ');
-    if (isItem) onEntry(parseListingLine(line), line, value);
-    else lastLine = line;
-    return !isItem;
-  });
-  return lastLine;
 }
 
 /** Parses a line of a listing that was requested with the flag `b`. */

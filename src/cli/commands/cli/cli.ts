@@ -3,7 +3,15 @@ import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { printWarning } from '../../terminal/command.ts';
 import { exitCodeUnderLock } from '../../terminal/exit-codes.ts';
-import { EXIT_FAILURE, EXIT_OK, printBytes, printData, printError, rethrowWithRemedy } from '../../terminal/output.ts';
+import {
+  EXIT_FAILURE,
+  EXIT_OK,
+  printBytes,
+  printData,
+  printError,
+  rethrowWithRemedy,
+  UsageError,
+} from '../../terminal/output.ts';
 import { canPrompt, confirm, promptForLine } from '../../terminal/prompt.ts';
 import { splitOffCommand } from '../../terminal/separator.ts';
 import type { SignalOptions } from '../../terminal/signal-options.ts';
@@ -92,6 +100,9 @@ async function runCommands(words: readonly string[], options: CliOptions, target
   const { nodes, cluster, config } = target;
   const keys: StoreContext['keys'] = async (prefix, countMax, pattern) =>
     (await import('./keys.ts')).listKeys(nodes, prefix, countMax, pattern);
+  const pages: StoreContext['pages'] = async function* (prefix) {
+    yield* (await import('./items.ts')).listItems(nodes, prefix, TIMEOUT_MS);
+  };
   const locks = async (prefix: string) => (await import('./locks.ts')).describeLocks(nodes, prefix);
   const transaction = new ShellTransaction(client);
   const store = { nodes, cluster, configFile: config?.file };
@@ -108,7 +119,17 @@ async function runCommands(words: readonly string[], options: CliOptions, target
       const readClusterTimeMs = () => fetchClusterTimeMs(config);
       return deletePrefix({ ...store, readClusterTimeMs, prefix, signal, confirm: confirmation(request, ask) });
     };
-    const context = { client, base64Items, keys, locks, deletePrefix: remove, transaction, signal, ...forPeople };
+    const context = {
+      client,
+      base64Items,
+      keys,
+      pages,
+      locks,
+      deletePrefix: remove,
+      transaction,
+      signal,
+      ...forPeople,
+    };
     return runAndPrint(context, request, options, { valueSuffix, outageRemedy });
   };
   const onFailure = async (line: string, error?: unknown) => {
@@ -170,11 +191,20 @@ function requestOf(
   return { words, ttlSeconds: ttl, keepTtl, itemFlags: flags, match, keyBase64, prefix, exact, yes };
 }
 
-/** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
+/** After `--`, a script may mean either: its data can be a dash, and it may put `--` before every key. */
+const AMBIGUOUS_DASH =
+  'after --, the value - could mean a dash or standard input; nothing was stored\n' +
+  'To read standard input, put --file - before the --, and leave out the value. To store a dash, pipe it in that way.';
+
+/**
+ * Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input.
+ * @throws UsageError
+ */
 async function buildRequest(words: readonly string[], options: CliOptions): Promise<StoreRequest> {
   const { file } = options;
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
   if (file === undefined && !isFromStdin) return requestOf(words, options);
+  if (isFromStdin && options.invocation.literalArgumentCount) throw new UsageError(AMBIGUOUS_DASH);
   const fileValue = file === undefined || file === '-' ? await readValueFromStdin() : readValueFile(file);
   return { ...requestOf(isFromStdin ? words.slice(0, -1) : words, options), fileValue };
 }

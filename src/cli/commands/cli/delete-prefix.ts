@@ -1,13 +1,12 @@
 import { settleAll } from '../../../base/abort.ts';
 import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
-import type { Sender } from '../../../client/nodes/failover.ts';
 import type { Config } from '../../../config/schema.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { base64Key } from '../../../memcached/encoding.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
-import { replyError, withAnyNode } from '../../admin/any-node.ts';
+import { withAnyNode } from '../../admin/any-node.ts';
 import { connectNodes, runBulkWrite } from '../../admin/bulk-write.ts';
-import { listPage, MORE_PAGES, parseListingLine } from '../../admin/listing.ts';
+import { listInCluster, listOnNode } from '../../admin/listing-pages.ts';
 import { newestStatus } from '../../admin/members.ts';
 import { fetchAllStatuses } from '../../admin/node-status.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
@@ -16,8 +15,8 @@ import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from '../../terminal/exit-codes.ts';
 import { describeError, EXIT_USAGE, keyText, printError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
-import { formatKey } from './keys.ts';
 import type { StoreResult } from './store-commands.ts';
+import { formatKey } from './words.ts';
 
 /**
  * `delete --prefix`: counts the items, asks for confirmation, and deletes them one page at a time. The deletes use a
@@ -45,7 +44,6 @@ interface Matches {
 }
 
 const DENIED_REMEDY = 'Pass a prefix that this user may write, or connect as another user.';
-const LIST_LAST_LINE_PATTERN = /^EN/;
 
 /** @throws RaftkvError see `withAnyNode`, but only before anything is deleted */
 export async function deletePrefix(job: PrefixDeletion): Promise<StoreResult> {
@@ -80,14 +78,14 @@ async function countMatches({ nodes, prefix, signal }: PrefixDeletion): Promise<
   const matches = { items: 0, bytes: 0, lastKey: '' };
   const progress = createDelayedProgressLine();
   await withAnyNode(nodes, async (server) => {
-    for (let lastLine = MORE_PAGES; lastLine !== 'EN' && !signal.aborted; ) {
-      if (lastLine !== MORE_PAGES) throw replyError(lastLine, DENIED_REMEDY);
-      lastLine = await listPage(server, prefix, matches.lastKey, 's', ({ key, valueBytes }) => {
+    for await (const entries of listOnNode(server, { prefix, flags: 's', after: matches.lastKey }, DENIED_REMEDY)) {
+      for (const { key, valueBytes } of entries) {
         matches.items++;
         matches.bytes += key.length + valueBytes + STORE_OVERHEAD_BYTES_PER_ITEM;
         matches.lastKey = key;
-      });
+      }
       progress.show('count', `counting: ${formatCountWithNoun(matches.items, 'item')}`);
+      if (signal.aborted) break;
     }
   }).finally(progress.end);
   return matches;
@@ -106,16 +104,16 @@ async function deleteMatches(job: PrefixDeletion, { items, lastKey }: Matches) {
     if (line === 'HD') deleted++;
   };
   const problem = await runBulkWrite(async (interrupted) => {
-    // Stopping at the last counted key avoids chasing an application that keeps appending keys.
-    for (let after = ''; after < lastKey; ) {
+    for await (const page of listInCluster(sender, { prefix: job.prefix })) {
       if (interrupted.aborted || job.signal.aborted) return 'Interrupted. Run the command again to delete the rest.';
-      const keys = await nextKeys(sender, job.prefix, after);
-      await settleAll(keys.filter((key) => key <= lastKey).map(deleteKey));
-      after = keys.at(-1) ?? lastKey;
+      await settleAll(page.entries.filter(({ key }) => key <= lastKey).map(({ key }) => deleteKey(key)));
       progress.show('delete', `deleting: ${countText(deleted)} of ${formatCountWithNoun(items, 'item')}`);
+      // Stopping at the last counted key avoids chasing an application that keeps appending keys.
+      if (page.lastKey >= lastKey) break;
     }
-    const remaining = await nextKeys(sender, job.prefix, '');
-    return remaining.length === 0 ? '' : 'New items have this prefix. Stop their writer, and run the command again.';
+    for await (const { entries } of listInCluster(sender, { prefix: job.prefix }))
+      if (entries.length > 0) return 'New items have this prefix. Stop their writer, and run the command again.';
+    return '';
   }).catch((error: unknown) => {
     failure = error;
     return describeError(error);
@@ -128,15 +126,6 @@ async function deleteMatches(job: PrefixDeletion, { items, lastKey }: Matches) {
     failure,
     undoCommand: revertCommand(job.configFile === undefined ? {} : { config: job.configFile }, sinceMs, sessions),
   };
-}
-
-/** Returns the next page of keys, which is empty only at the end of the prefix. */
-async function nextKeys(sender: Sender, prefix: string, after: string): Promise<string[]> {
-  const request = Buffer.from(`list ${base64Key(prefix)} b${after === '' ? '' : ` A${base64Key(after)}`}\r\n`);
-  for (;;) {
-    const { line, before = [] } = await sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
-    if (before.length > 0 || line !== MORE_PAGES) return before.map((item) => parseListingLine(item.line).key);
-  }
 }
 
 /** Only the admin port reports the exact cluster time, and a user of `cli` may have no access to it. */

@@ -1,10 +1,9 @@
-import { isUtf8 } from 'node:buffer';
 import type { KeyPattern } from '../../../base/key-pattern.ts';
 import { checkPrefix } from '../../../client/arguments.ts';
-import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { listPage, MORE_PAGES } from '../../admin/listing.ts';
-import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
-import { quoteWordIfNeeded } from './words.ts';
+import { withAnyNode } from '../../admin/any-node.ts';
+import { listOnNode } from '../../admin/listing-pages.ts';
+import type { ServerAccess } from '../../admin/text-connection.ts';
+import { formatKey } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */
 
@@ -24,30 +23,12 @@ export async function listKeys(
 ): Promise<string[]> {
   const start = Buffer.from(checkPrefix(prefix, '')).toString('latin1');
   const matches = (key: string) => pattern?.matches(Buffer.from(key, 'latin1')) ?? true;
-  const keys = await withAnyNode(nodes, (server) => listPages(server, start, countMax, matches));
-  return keys.sort().map(formatKey);
-}
-
-async function listPages(
-  server: TextConnection,
-  prefix: string,
-  countMax: number,
-  matches: (key: string) => boolean,
-): Promise<string[]> {
-  const keys: string[] = [];
-  let lastKey = '';
-  for (let last = MORE_PAGES; last === MORE_PAGES && keys.length <= countMax; ) {
-    last = await listPage(server, prefix, lastKey, '', ({ key }) => {
-      lastKey = key;
-      if (matches(key)) keys.push(key);
-    });
-    if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
-  }
-  return keys;
-}
-
-/** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
-export function formatKey(key: string): string {
-  const bytes = Buffer.from(key, 'latin1');
-  return isUtf8(bytes) ? quoteWordIfNeeded(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
+  return withAnyNode(nodes, async (server) => {
+    const keys: string[] = [];
+    for await (const entries of listOnNode(server, { prefix: start }, DENIED_REMEDY)) {
+      for (const { key } of entries) if (matches(key)) keys.push(key);
+      if (keys.length > countMax) break;
+    }
+    return keys.sort().map(formatKey);
+  });
 }

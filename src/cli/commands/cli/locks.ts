@@ -1,10 +1,12 @@
 import { lockValueOf } from '../../../base/lock-id.ts';
 import { parseMetaFlags } from '../../../client/items.ts';
-import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { listPage, MORE_PAGES, parsePrefix } from '../../admin/listing.ts';
+import { withAnyNode } from '../../admin/any-node.ts';
+import { parsePrefix } from '../../admin/listing.ts';
+import { listOnNode } from '../../admin/listing-pages.ts';
 import type { ServerAccess, TextConnection } from '../../admin/text-connection.ts';
 import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
-import { DENIED_REMEDY, formatKey } from './keys.ts';
+import { DENIED_REMEDY } from './keys.ts';
+import { formatKey } from './words.ts';
 
 /** `raftkv cli locks`. It uses the client port, because the HTTP port is optional. */
 
@@ -48,13 +50,12 @@ export async function describeLocks(nodes: readonly ServerAccess[], prefix: stri
 
 async function listLocks(server: TextConnection, prefix: string): Promise<HeldLock[]> {
   const locks: HeldLock[] = [];
-  for (let last = MORE_PAGES; last === MORE_PAGES; ) {
-    last = await listPage(server, prefix, locks.at(-1)?.key ?? '', LIST_FLAGS, ({ key, cas }, line, value) => {
+  for await (const entries of listOnNode(server, { prefix, flags: LIST_FLAGS }, DENIED_REMEDY)) {
+    for (const { key, cas, line, value } of entries) {
       const flags = parseMetaFlags(line);
-      const label = lockValueOf(value?.toString('latin1') ?? '');
+      const label = lockValueOf(value.toString('latin1'));
       locks.push({ key, label, token: cas, ttl: Number(flags.get('t')), waiters: Number(flags.get('w')) });
-    });
-    if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
+    }
   }
   return locks;
 }

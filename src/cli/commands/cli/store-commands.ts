@@ -12,10 +12,11 @@ import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { EXIT_FAILURE, formatTable, outputClosed, printHint, UsageError } from '../../terminal/output.ts';
 import { writeOutputInBackground } from '../../terminal/standard-streams.ts';
 import { showChanges } from './follow-output.ts';
+import type { ItemPage } from './items.ts';
 import { describeLockItem, describeWaiters, isLockItem } from './lock-labels.ts';
 import { describeReplacedFlags } from './replaced-flags.ts';
 import { type ItemOperations, type ShellTransaction, SkippedLine } from './transaction.ts';
-import { flagsOf, quoteWordIfNeeded, rejectFlags, type StoreRequest, unquoteWord } from './words.ts';
+import { flagsOf, formatKey, quoteWordIfNeeded, rejectFlags, type StoreRequest, unquoteWord } from './words.ts';
 
 /** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
@@ -43,6 +44,8 @@ export interface StoreContext {
   readonly transaction: ShellTransaction;
   /** Lists the keys that start with `prefix`, quoted for the shell. */
   keys(prefix: string, countMax?: number, pattern?: KeyPattern): Promise<string[]>;
+  /** Lists the items whose keys start with `prefix`. */
+  pages(prefix: string): AsyncIterable<ItemPage>;
   /** Describes the locks whose keys start with `prefix`. Returns null if there are none. */
   locks(prefix: string): Promise<Pick<StoreResult, 'text' | 'json'> | null>;
   /** Deletes the items whose keys start with a latin1 string (one character per byte), once the user confirms. */
@@ -188,21 +191,19 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     summary: 'show all items, or those with a key prefix, in key order',
     example: 'list config:',
     note: MATCH_NOTE,
-    async run({ client, show, signal, pattern }, [prefix]) {
+    async run({ client, pages, show, signal, pattern }, [prefix]) {
       let count = 0;
-      for (let after: string | undefined; !signal.aborted && !outputClosed.aborted; ) {
-        const page = await client.list(prefixToScan(prefix, pattern), after === undefined ? {} : { after });
-        if (page.size === 0) break;
-        const found = [...page].filter(([key]) => pattern?.matches(Buffer.from(key)) ?? true);
-        const withWaiters = async ([key, item]: [string, Item]) =>
-          formatItem(key, item, isLockItem(item) ? await describeWaiters(client, key, item) : '');
-        for (const result of await Promise.all(found.map(withWaiters))) show(result);
+      let isCutShort = false;
+      for await (const page of pages(prefixToScan(prefix, pattern))) {
+        const found = page.filter(({ key }) => pattern?.matches(key) ?? true);
+        const results = await Promise.all(found.map(({ key, item }) => formatListedItem(client, key, item)));
+        for (const result of results) show(result);
         count += found.length;
-        after = [...page.keys()].at(-1);
         await waitForReader(signal);
+        isCutShort = signal.aborted || outputClosed.aborted;
+        if (isCutShort) break;
       }
-      if (count === 0) explainEmptyListing(prefix, pattern);
-      const isCutShort = signal.aborted || outputClosed.aborted;
+      if (count === 0 && !isCutShort) explainEmptyListing(prefix, pattern);
       return remarkResult(`${isCutShort ? 'stopped after ' : ''}${formatCountWithNoun(count, 'item')}`, { count });
     },
   },
@@ -460,9 +461,26 @@ function formatItem(key: string, item: Item | null, suffix = ''): Pick<StoreResu
   return { text: describeItem(`${quoteWordIfNeeded(key)}: `, item) + suffix, json: itemToJson({ key, item }) };
 }
 
+async function formatListedItem(
+  client: RaftkvClient,
+  key: Buffer,
+  item: Item,
+): Promise<Pick<StoreResult, 'text' | 'json'>> {
+  if (isUtf8(key))
+    return formatItem(`${key}`, item, isLockItem(item) ? await describeWaiters(client, `${key}`, item) : '');
+  return {
+    text: describeItem(`${formatKey(key.toString('latin1'))}: `, item),
+    json: { keyBase64: key.toString('base64'), ...contentsToJson(item) },
+  };
+}
+
 export function itemToJson({ key, item }: { readonly key: string; readonly item: Item | null }): unknown {
-  if (item === null) return { key, found: false };
+  return { key, ...contentsToJson(item) };
+}
+
+function contentsToJson(item: Item | null): object {
+  if (item === null) return { found: false };
   const { value, ...rest } = item;
   const encoding = isUtf8(value) ? 'utf8' : 'base64';
-  return { key, found: true, value: value.toString(encoding), encoding, ...rest };
+  return { found: true, value: value.toString(encoding), encoding, ...rest };
 }

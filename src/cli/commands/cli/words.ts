@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
@@ -49,6 +50,12 @@ export function quoteWordIfNeeded(word: string): string {
   return /^[^\s'"-][^\s]*$/.test(word) && printable(word) === word ? word : printable(JSON.stringify(word));
 }
 
+/** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
+export function formatKey(key: string): string {
+  const bytes = Buffer.from(key, 'latin1');
+  return isUtf8(bytes) ? quoteWordIfNeeded(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
+}
+
 /** Reverses `quoteWordIfNeeded`. */
 export function unquoteWord(word: string): string {
   return word.startsWith('"') ? JSON.parse(word) : word;
@@ -98,6 +105,9 @@ export function parseRequest(text: string): StoreRequest {
   const words = readWords(text, WORDS_MAX);
   if (words === null) throw new UsageError('a quote is not closed');
   if (words.length > WORDS_MAX) throw tooManyWordsError(WORDS_MAX);
+  // UTF-8 cannot represent it, so it would be stored as U+FFFD.
+  if (words.some((word) => /\p{Surrogate}/u.test(word)))
+    throw new UsageError('a \\u escape is half of a surrogate pair; add the other half, or pass the value with --file');
   try {
     const { optionWords, positionals } = separateOptions(words);
     const { values } = parseArgs({ args: optionWords, options: OPTIONS, allowPositionals: true });

@@ -3,7 +3,8 @@ import { RaftkvError } from '../../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { encodeKey } from '../../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
-import { decodeKey, isUnsupported, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { decodeKey, isUnsupported } from '../../admin/listing.ts';
+import { listOnServer } from '../../admin/listing-pages.ts';
 import { connectServer, readStats, requestLine, type ServerAccess } from '../../admin/text-connection.ts';
 import type { LineFile } from '../../files/line-file.ts';
 
@@ -146,18 +147,17 @@ async function listPrefix(job: ListingJob): Promise<number | null> {
   try {
     if (!(await readStats(server, 'stats')).has('raftkv_version')) return null;
     let storeBytes = 0;
-    let lastLine = MORE_PAGES;
-    for (let after = ''; lastLine === MORE_PAGES && !job.signal.aborted; ) {
-      lastLine = await listPage(server, job.prefix, after, 's e', ({ key, valueBytes, expiresAtMs }) => {
+    for await (const { entries, lastLine } of listOnServer(server, { prefix: job.prefix, flags: 's e' })) {
+      if (isUnsupported(lastLine)) return null;
+      if (!lastLine.startsWith('EN')) throw listingError(lastLine);
+      for (const { key, valueBytes, expiresAtMs } of entries) {
         // These are the numbers of `metadump`, so that copies with and without a prefix recognize each other's items.
         const expiresAt = Number.isFinite(expiresAtMs) ? Math.floor(expiresAtMs / 1000) : -1;
         storeBytes += addListedItem(job, encodeKey(key), expiresAt, key.length + valueBytes + ITEM_OVERHEAD_BYTES);
-        after = key;
-      });
+      }
+      if (job.signal.aborted) break;
     }
-    if (lastLine.startsWith('EN')) return storeBytes;
-    if (isUnsupported(lastLine)) return null;
-    throw listingError(lastLine);
+    return storeBytes;
   } finally {
     server.close();
   }

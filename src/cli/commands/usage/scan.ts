@@ -1,7 +1,8 @@
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import type { RequestIdsSummary } from '../../../kv/request-records.ts';
-import { replyError, withAnyNode } from '../../admin/any-node.ts';
-import { type ListingEntry, listPage, MORE_PAGES } from '../../admin/listing.ts';
+import { withAnyNode } from '../../admin/any-node.ts';
+import type { ListingEntry } from '../../admin/listing.ts';
+import { listOnNode } from '../../admin/listing-pages.ts';
 import { readRequestIds } from '../../admin/request-ids.ts';
 import { readStats, type ServerAccess } from '../../admin/text-connection.ts';
 import { keepLargest, PrefixTree, type PrefixUsage } from './prefix-tree.ts';
@@ -61,12 +62,10 @@ export function scanStore(
       return { items: stat('curr_items'), bytes: stat('bytes'), bytesMax: stat('limit_maxbytes') };
     };
     const { items: storeItems } = await readStore();
-    let lastLine = MORE_PAGES;
-    while (lastLine === MORE_PAGES) {
-      lastLine = await listPage(server, prefix, lastKey, 's t', addItem);
+    for await (const entries of listOnNode(server, { prefix, flags: 's t', after: lastKey }, DENIED_REMEDY)) {
+      entries.forEach(addItem);
       onProgress(items, storeItems);
     }
-    if (lastLine !== 'EN') throw replyError(lastLine, DENIED_REMEDY);
     // Read the totals again: unlike a listing, `stats` does not wait for the node to catch up.
     const totals = { store: await readStore(), requestIds: await readRequestIds(server) };
     return { ...totals, quotas: await readQuotaUsage(server, prefix), tree: tree.finish(), largest };

@@ -35,11 +35,30 @@ describe('raftkv cli in a script', () => {
 
   it('gets hints only in a terminal', async () => {
     const { run } = await serveCluster();
-    expect((await run('cli', 'keys', 'a:*')).stderr).toBe('none\n');
+    expect((await run('cli', 'keys', 'a:*:')).stderr).toBe('none\n');
     expect((await run('cli', 'list', '--match', '?:*', '--json')).stderr).toBe('');
     showErrorsInTerminal();
     expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
     expect((await run('cli', 'keys', '--match', '?:cart:*')).stderr).toContain('No other character is special');
+  });
+
+  it('refuses an escape that is half of a surrogate pair, instead of storing U+FFFD', async () => {
+    const { run } = await serveCluster();
+    pipe('set a "\\ud83d\\ude42"\nset a "\\ud83d"');
+    expect(await run('cli')).toMatchObject({ code: 2, stderr: expect.stringContaining('surrogate pair') });
+    expect(JSON.parse((await run('cli', 'get', 'a', '--json')).stdout).value).toBe('🙂');
+  });
+
+  it('lists items whose keys are not UTF-8', async () => {
+    const { run, send } = await serveCluster();
+    await send('set a 0 0 1\r\n1', 'ms /w== 1 b\r\n2');
+    const lines = (await run('cli', 'list', '--json')).stdout.trimEnd().split('\n');
+    expect(lines.map((line) => JSON.parse(line))).toMatchObject([
+      { key: 'a', value: '1' },
+      { keyBase64: '/w==', value: '2' },
+      { count: 2 },
+    ]);
+    expect((await run('cli', 'list')).stdout).toContain('(not text, in base64: /w==): 2\n');
   });
 
   it('pages past the keys that do not match', async () => {
@@ -194,7 +213,44 @@ it('raftkv cli --json prints an outage as JSON', async () => {
   expect([code, JSON.parse(stdout)]).toMatchObject([69, { code: expect.any(String), error: expect.any(String) }]);
 });
 
+describe('a lone - as the value of raftkv cli', () => {
+  it.each([
+    ['set', '--', 'a', '-'],
+    ['set', 'a', '--', '-'],
+    ['add', '--', 'a', '-'],
+    ['cas', '--', 'a', '1', '-'],
+  ])('is refused after --, and leaves standard input unread: %s %s %s %s', async (...args) => {
+    const { run } = await serveCluster();
+    pipe('the rest of the file');
+    expect(await run('cli', ...args)).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining('--file -') });
+    expect(process.stdin.readableDidRead).toBe(false);
+    expect((await run('cli', 'get', 'a')).code).toBe(1);
+  });
+
+  it.each([
+    { args: ['a', '-'], key: 'a' },
+    { args: ['--file', '-', '--', '-a'], key: '-a' },
+    { args: ['--file', '-', '--', '-'], key: '-' },
+  ])('reads standard input in set $args', async ({ args, key }) => {
+    const { run } = await serveCluster();
+    pipe('piped');
+    expect((await run('cli', 'set', ...args)).code).toBe(0);
+    expect(JSON.parse((await run('cli', 'get', '--json', '--', key)).stdout).value).toBe('piped');
+  });
+});
+
 describe('the exit code of raftkv cli', () => {
+  it.each([[[]], [['--detailed-exit-codes']]])(
+    'is 76 for a rejected command under raftkv lock, with %j',
+    async (flags) => {
+      const { run } = await serveCluster();
+      await run('cli', 'set', 'a', 'x');
+      vi.stubEnv('RAFTKV_LOCK_KEY', 'lock:job');
+      onTestFinished(() => void vi.unstubAllEnvs());
+      expect((await run('cli', ...flags, 'incr', 'a')).code).toBe(76);
+    },
+  );
+
   it.each([
     ['get a', 1],
     ['oops', 2],

@@ -1,5 +1,6 @@
 import { Readable } from 'node:stream';
 import { expect, it, vi } from 'vitest';
+import type { ItemPage } from '../../../../src/cli/commands/cli/items.ts';
 import { runLines } from '../../../../src/cli/commands/cli/shell.ts';
 import { runStoreCommand, type StoreContext } from '../../../../src/cli/commands/cli/store-commands.ts';
 import { ShellTransaction } from '../../../../src/cli/commands/cli/transaction.ts';
@@ -19,17 +20,17 @@ const itemOf = (value: string): Item => ({ value: Buffer.from(value), flags: 0, 
 function run(words: string[], stub: object, signal = new AbortController().signal) {
   const client = stub as RaftkvClient;
   const show: StoreContext['show'] = ({ text }) => printData(`${text}\n`);
-  const context = { client, show, signal, transaction: new ShellTransaction(client) };
+  const context = { client, pages, show, signal, transaction: new ShellTransaction(client) };
   return runStoreCommand({ words }, context as StoreContext);
 }
 
-async function list(_: string, { after = '0' }) {
-  return new Map(Number(after) < PIECES ? [[`${Number(after) + 1}`, itemOf(PIECE)]] : []);
+async function* pages(_prefix: string): AsyncIterable<ItemPage> {
+  for (let i = 1; i <= PIECES; i++) yield [{ key: Buffer.from(`${i}`), item: itemOf(PIECE) }];
 }
 
 it('`list` waits for its reader, and then prints everything', async () => {
   const reader = new SlowReader('stdout');
-  const listing = run(['list'], { list });
+  const listing = run(['list'], {});
   await turn();
   reader.resume();
   expect((await listing).json).toEqual({ count: PIECES });
@@ -40,7 +41,7 @@ it('`list` waits for its reader, and then prints everything', async () => {
 it('`list` can be interrupted while it waits', async () => {
   new SlowReader('stdout');
   const interrupt = new AbortController();
-  const listing = run(['list'], { list }, interrupt.signal);
+  const listing = run(['list'], {}, interrupt.signal);
   await turn();
   interrupt.abort();
   expect((await listing).text).toMatch(/^stopped after/);

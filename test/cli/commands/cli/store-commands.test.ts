@@ -3,6 +3,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts';
 import { printable } from '../../../../src/base/printable.ts';
+import { listItems } from '../../../../src/cli/commands/cli/items.ts';
 import { listKeys } from '../../../../src/cli/commands/cli/keys.ts';
 import {
   COMMAND_NAMES,
@@ -41,6 +42,7 @@ async function newStore() {
         ],
         prefix,
       ),
+    pages: (prefix) => listItems([{ address, tls: null, login: null }], prefix, 60_000),
     locks: async () => null,
     deletePrefix: () => Promise.reject(new Error('unexpected prefix deletion')),
     show() {},
@@ -175,6 +177,18 @@ describe('raftkv cli commands', () => {
     expect(await following).toMatchObject({ isSuccess: true });
     const items = ['a:1: value of a:1', 'a:2: value of a:2'];
     expect(shown).toEqual([...items, ...items, 'a:1: not found']);
+  });
+
+  it('keep the expiration time of a counter that a transaction changes', async () => {
+    const now = vi.spyOn(Date, 'now').mockReturnValue(Date.now());
+    onTestFinished(() => now.mockRestore());
+    const { client, run } = await newStore();
+    for (const line of ['begin', 'incr visits --ttl 60', 'incr visits', 'commit']) await run(line);
+    for (let i = 0; i < 4; i++) {
+      now.mockReturnValue(Date.now() + 500);
+      for (const line of ['begin', 'incr visits --ttl 60', 'incr visits', 'commit']) await run(line);
+    }
+    expect(await client.getItem('visits')).toMatchObject({ value: Buffer.from('10'), ttlSeconds: 58 });
   });
 
   it('take effect atomically between `begin` and `commit`', async () => {
