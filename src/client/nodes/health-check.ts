@@ -29,9 +29,12 @@ const PROBE_INTERVAL_RATIO = 1 / 5;
 /**
  * Silence starts at most one round per this many probe delays: 3 s by default. A round opens a connection to every
  * node, and an overloaded cluster is slow for all of its clients at once, so frequent rounds would keep it overloaded.
- * If even the round's fastest handshake takes longer than a probe delay, the interval is that many handshakes.
+ * If even the round's fastest handshake takes longer than a probe delay, the interval is that many handshakes. That
+ * counts only as far as a recent round was slow too, because a single stall of the network is no overload.
  */
 const ROUND_INTERVAL_RATIO = 12;
+/** A round is recent for twice the interval that its handshake calls for, so that it still is at the next round. */
+const RECENT_ROUND_RATIO = 2 * ROUND_INTERVAL_RATIO;
 
 /** Half a probe delay apart on average, these outlast a garbage collection or an election. */
 const PROBES_PER_COMPARISON = 12;
@@ -64,7 +67,9 @@ export class HealthCheck {
   readonly #probeDelayMs: number;
   readonly #nodes = new WeakMap<Endpoint, NodeHealth>();
   #roundStartMs = Number.NEGATIVE_INFINITY;
-  #fastestHandshakeMs: number | null = null;
+  /** The fastest handshake of the last round, but at most that of another recent one. */
+  #lastingHandshakeMs: number | null = null;
+  #recentRounds: { readonly startMs: number; readonly handshakeMs: number }[] = [];
   #comparison: ProbeRound | null = null;
   #nextComparisonAtMs = 0;
   #lastAlternative: Endpoint | null = null;
@@ -101,11 +106,19 @@ export class HealthCheck {
 
   postponeRound(): void {
     this.#roundStartMs = this.#settings.clock.monotonicMs();
-    this.#fastestHandshakeMs = null;
+    this.#lastingHandshakeMs = null;
   }
 
   get #nextRoundAtMs(): number {
-    return this.#roundStartMs + ROUND_INTERVAL_RATIO * Math.max(this.#probeDelayMs, this.#fastestHandshakeMs ?? 0);
+    return this.#roundStartMs + ROUND_INTERVAL_RATIO * Math.max(this.#probeDelayMs, this.#lastingHandshakeMs ?? 0);
+  }
+
+  #recordHandshake(handshakeMs: number): void {
+    if (this.#lastingHandshakeMs !== null) return;
+    const startMs = this.#roundStartMs;
+    const recent = this.#recentRounds.filter((each) => startMs - each.startMs < RECENT_ROUND_RATIO * each.handshakeMs);
+    this.#lastingHandshakeMs = Math.min(handshakeMs, Math.max(0, ...recent.map((each) => each.handshakeMs)));
+    this.#recentRounds = [...recent, { startMs, handshakeMs }];
   }
 
   readonly stopComparison = (): void => {
@@ -169,7 +182,7 @@ export class HealthCheck {
     const probe = round.connect(node, {
       ...events,
       onReady: (handshakeMs) => {
-        this.#fastestHandshakeMs ??= handshakeMs;
+        this.#recordHandshake(handshakeMs);
         probe();
       },
     });

@@ -40,6 +40,20 @@ describe('a client whose node stops responding', () => {
     expect(await timeOf(count)).toBeLessThan(250);
   });
 
+  it('fails over as early after the whole network has stalled', async () => {
+    const { nodes, incr, run, timeOf } = await createConnectedNetwork();
+    for (const node of nodes) node.handshakeMs = 1_500;
+    nodes[0].slowRequests = /incr/;
+    const stalled = incr();
+    await run(2_000);
+    for (const node of nodes) node.handshakeMs = 0;
+    nodes[0].slowRequests = null;
+    await timeOf(stalled);
+    await run(2_000);
+    nodes[0].state = 'frozen';
+    expect(await timeOf(incr())).toBeLessThan(FAILOVER_MS_MAX);
+  });
+
   it('fails over early on its first connection, in a listing and in a watch', async () => {
     const nodes = [new ScriptedNode(), new ScriptedNode()] as const;
     nodes[0].state = 'frozen';
@@ -163,7 +177,7 @@ describe('a client whose node is healthy', () => {
       }
       return nodes[0].dials - dials;
     };
-    expect([await roundsWith(3), await roundsWith(1)]).toEqual([2, 8]);
+    expect([await roundsWith(3), await roundsWith(1)]).toEqual([4, 8]);
   });
 
   it.each([100, 400, 1_000])('stays on a network with a round trip of %i ms', async (roundTripMs) => {

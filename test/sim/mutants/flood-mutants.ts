@@ -93,8 +93,16 @@ export const floodMutants: readonly Mutant[] = [
     name: 'probes-ignore-slow-handshakes',
     fault: 'keeps opening connections to nodes that are slow to accept them',
     file: 'client/nodes/health-check.ts',
-    find: 'this.#fastestHandshakeMs ??= handshakeMs;',
+    find: 'this.#recordHandshake(handshakeMs);',
     replace: '',
+    test: 'test/client/nodes/early-failover.test.ts',
+  },
+  {
+    name: 'stall-counts-as-overload',
+    fault: 'stops probing for long after a single stall of the network',
+    file: 'client/nodes/health-check.ts',
+    find: 'Math.max(0, ...recent',
+    replace: 'Math.max(handshakeMs, ...recent',
     test: 'test/client/nodes/early-failover.test.ts',
   },
 ];
