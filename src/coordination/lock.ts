@@ -80,15 +80,19 @@ const RELEASE_GRACE_MS = 500;
 const YIELD_MS = { min: 8, max: 256 };
 const ITEM_CHANGED = 'its item was deleted, overwritten or has expired';
 
-/** A method of each lock that is not part of the public interface. */
+/** Methods of each lock that are not part of the public interface. */
 const EARLIEST_EXPIRY = Symbol('earliestExpiryMs');
+const IS_ENDED_BY_COMMIT = Symbol('isEndedByCommit');
 
 /** The monotonic time before which a lock cannot expire. `raftkv lock` stops its command ahead of it. */
 export function earliestExpiryMsOf(lock: Lock): number {
   return Reflect.get(lock, EARLIEST_EXPIRY)();
 }
 
-/** Settles as `work` does, unless it returns after the lock was lost. @throws RaftkvError LOCK_LOST */
+/**
+ * Settles as `work` does, unless it returns after the lock was lost, other than to its own transaction.
+ * @throws RaftkvError LOCK_LOST
+ */
 export async function runThenRelease<Result>(
   held: FencedLock,
   work: (held: FencedLock) => Result | PromiseLike<Result>,
@@ -104,7 +108,7 @@ export async function runThenRelease<Result>(
   }
   // Only the release notices a recent deletion. But if it was slow, the item may have expired after `work` returned.
   const isFoundLost = held.signal.aborted && clock.monotonicMs() < earliestExpiryMsOf(held);
-  if (!wasKnownLost && !isFoundLost) return result;
+  if ((!wasKnownLost && !isFoundLost) || Reflect.get(held, IS_ENDED_BY_COMMIT)()) return result;
   const { message, cause }: RaftkvError = held.signal.reason;
   const remedy = 'The function has finished, but may have overlapped with another holder. Check its effects.';
   throw new RaftkvError('LOCK_LOST', message, remedy, cause);
@@ -214,13 +218,17 @@ export class LockLease {
   #cancelDeadline = () => {};
   #cancelRenewal = () => {};
   #renewalError: unknown;
+  /** `endsLock` if the transaction deletes or overwrites the item. */
+  readonly #pendingTransactions = new Set<{ endsLock: boolean }>();
+  /** Whether such a transaction has committed, which proves that the lock was held until its holder gave it up. */
+  #isEndedByCommit = false;
 
   constructor(context: Context, key: string, item: LockItem, sentMs: number) {
     this.token = BigInt(item.unique);
     this.#context = context;
     this.#key = key;
     this.#item = item;
-    const onChanged = () => this.#markLost(ITEM_CHANGED);
+    const onChanged = () => this.#handleItemChange();
     const onClosed = () => this.#markLost('the client was closed');
     this.#startTimers(sentMs);
     this.#stopWatching = context.heldItems.watch({ key, value: item.value, onChanged, onClosed });
@@ -252,19 +260,35 @@ export class LockLease {
       },
       ...releaseMethods(this.#context.client, this.#key, release),
     };
-    return Object.defineProperty(lock, EARLIEST_EXPIRY, { value: () => this.#timeAtShareOfTtl(1) });
+    return Object.defineProperties(lock, {
+      [EARLIEST_EXPIRY]: { value: () => this.#timeAtShareOfTtl(1) },
+      [IS_ENDED_BY_COMMIT]: { value: () => this.#isEndedByCommit },
+    });
   }
 
   /** The commit checks the lock's item, as it checks any item that the transaction has read. */
   readonly transact: Client['transact'] = async (work, options, ...unused) => {
     checkUnused('held.transact', 2, [work, options, ...unused]);
     checkFunction('work', work);
-    return this.#context.client.transact(async (transaction) => {
-      const item = this.isHeld() ? await transaction.getItem(this.#key) : null;
-      if (item?.value.equals(this.#item.value)) return work(transaction);
-      if (this.#state === 'held') this.#markLost(ITEM_CHANGED);
-      throw this.signal.reason ?? this.#lostError('it was released');
-    }, options);
+    const pending = { endsLock: false };
+    this.#pendingTransactions.add(pending);
+    try {
+      const result = await this.#context.client.transact(async (transaction) => {
+        const seesOwnItem = async () => (await transaction.getItem(this.#key))?.value.equals(this.#item.value);
+        if (!(this.isHeld() && (await seesOwnItem()))) {
+          if (this.#state === 'held') this.#markLost(ITEM_CHANGED);
+          throw this.signal.reason ?? this.#lostError('it was released');
+        }
+        const resultOfRun = await work(transaction);
+        // A transaction reads its own writes, and no key twice from the cluster.
+        pending.endsLock = !(await seesOwnItem());
+        return resultOfRun;
+      }, options);
+      this.#isEndedByCommit ||= pending.endsLock;
+      return result;
+    } finally {
+      this.#pendingTransactions.delete(pending);
+    }
   };
 
   /** A renewal in flight is conditional, and so cannot bring the item back. */
@@ -290,7 +314,7 @@ export class LockLease {
       const unique = renewed ?? (await readUniqueOf(upkeepReaderOf(client), this.#key, this.#item.value));
       this.#renewalError = undefined;
       if (this.#state !== 'held') return;
-      if (unique === null) return this.#markLost(ITEM_CHANGED);
+      if (unique === null) return this.#handleItemChange();
       this.#item.unique = unique;
       if (renewed === null) return this.#renew();
       this.#startTimers(sentMs);
@@ -323,6 +347,11 @@ export class LockLease {
   #checkDeadline(): void {
     if (this.#state !== 'held') return;
     if (this.#context.clock.monotonicMs() >= this.#timeAtShareOfTtl(SAFE_TTL_FRACTION)) this.#expire();
+  }
+
+  /** The change may be the holder's own commit, whose response is still to come. The next poll reports it again. */
+  #handleItemChange(): void {
+    if (![...this.#pendingTransactions].some(({ endsLock }) => endsLock)) this.#markLost(ITEM_CHANGED);
   }
 
   #expire(): void {

@@ -1,9 +1,11 @@
 import { describe, expect, it, vi } from 'vitest';
-import type { Transaction } from '../../src/client/api.ts';
+import type { Client, Transaction } from '../../src/client/api.ts';
+import type { Leadership } from '../../src/coordination/election.ts';
+import type { Fenced } from '../../src/coordination/lock.ts';
 import { lead, lock } from '../../src/coordination/main.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { awaitCalls, takeLock } from './support.ts';
+import { awaitCalls, runForLeadership, takeLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 
@@ -45,6 +47,51 @@ describe("a lock's transaction", () => {
     const work = vi.fn(async ({ set }: Transaction) => set('report', 'done'));
     await held?.transact(work);
     expect([await store.get('report'), work.mock.calls.length]).toEqual(['done', 1]);
+  });
+
+  it.each<[string, (transaction: Transaction) => void]>([
+    ['deletes', (transaction) => transaction.delete('job')],
+    ['overwrites', (transaction) => transaction.set('job', 'done')],
+  ])('lets `lock` resolve if it %s the key of the lock, which ends the lock', async (_, end) => {
+    const { store } = await newStore();
+    const result = await lock(store, 'job', TTL, async (held) => {
+      await held.transact(async (transaction) => {
+        transaction.set('report', 'done');
+        end(transaction);
+      });
+      await expect(held.transact(async () => {})).rejects.toMatchObject({ code: 'LOCK_LOST' });
+      return held.signal.aborted;
+    });
+    expect({ result, report: await store.get('report') }).toEqual({ result: true, report: 'done' });
+  });
+
+  it('does not hide a loss if it keeps the key, or fails to delete it', async () => {
+    const { store } = await newStore();
+    const running = lock(store, 'job', TTL, async (held) => {
+      await held.transact(async ({ set }) => set('report', 'done'));
+      const deleting = held.transact(async (transaction) => {
+        transaction.delete('job');
+        await store.delete('job');
+      });
+      await expect(deleting).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    });
+    await expect(running).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it('finishes a leader that deletes its key, even if a poll sees that before the commit is confirmed', async () => {
+    const { store } = await newStore();
+    const time = createManualClock();
+    const transact: typeof store.transact = async (work) => {
+      const result = await store.transact(work);
+      await awaitCalls(() => time.advance(200));
+      return result;
+    };
+    let terms = 0;
+    const work = async (leadership: Leadership) => {
+      if (++terms === 1) await (leadership as Leadership & Fenced).transact(async (each) => each.delete('job'));
+    };
+    await runForLeadership({ ...store, transact } as Client, 'job', TTL, work, time.clock);
+    expect(terms).toBe(1);
   });
 
   it('makes a deposed leader a candidate again, instead of failing its election', async () => {
