@@ -8,7 +8,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { TURN_MS_MAX } from '../base/lock-id.ts';
 import type { Context } from './context.ts';
 import { LockLease, type LockRequest, takeLease } from './lock.ts';
-import { isLockHeld, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
+import { readLock, TurnWait, type TurnWaitEnd } from './turn-wait.ts';
 
 /** The others wait at least this long for a client to use its turn. It covers a garbage collection. */
 const TURN_MS_MIN = 100;
@@ -71,7 +71,7 @@ export class Competitor {
     }
     const lease = await this.#take(bid, true).catch(ignoreRejectedWrite);
     // Only for the warning about an item that never expires.
-    if (lease === null) isLockHeld(client, this.#key).catch(() => {});
+    if (lease === null) readLock(client, this.#key).catch(() => {});
     return lease;
   }
 

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { createDeferred, pause } from '../base/abort.ts';
 import { previewValue } from '../base/errors.ts';
-import type { Client } from '../client/api.ts';
+import type { Client, Item } from '../client/api.ts';
 import { followTurn } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
@@ -19,7 +19,10 @@ export type TurnWaitEnd =
   | 'free'
   /** The client cannot queue, and a read has found the lock free. */
   | 'polled-free'
-  /** Likewise, but the lock is held. The client tries anyway, because only attempts make the leader leave a gap. */
+  /**
+   * Likewise, but the lock is held, and has changed hands during this wait. The client tries anyway, because only
+   * attempts make the leader leave a gap. Each costs a log entry, which is wasted until there are others to overtake it.
+   */
   | 'polled-held';
 
 export class TurnWait {
@@ -30,6 +33,8 @@ export class TurnWait {
   /** `refused` if the node or the user is at a limit, or a wrapper has dropped the request. */
   #state: 'connecting' | 'queued' | 'refused' | 'spent' = 'connecting';
   #checking: Promise<TurnWaitEnd> | null = null;
+  /** The cas unique of the first holder that a read has found. */
+  #firstHolder: string | undefined;
 
   constructor(context: Context, key: string, sinceMs: number, turnMs: number) {
     this.#context = context;
@@ -82,9 +87,11 @@ export class TurnWait {
       await pause(RETRY_DELAY_MS / 2 + randomInt(RETRY_DELAY_MS), signal, clock);
       if (this.#state === 'queued' || this.isSpent) await pause(OUTAGE_CHECK_MS, signal, clock);
       if (signal.aborted) return 'free';
-      const isHeld = await isLockHeld(client, this.#key);
-      if (this.#state === 'refused') return isHeld ? 'polled-held' : 'polled-free';
-      if (this.#state === 'connecting' && !isHeld) return 'free';
+      const holder = (await readLock(client, this.#key))?.unique;
+      this.#firstHolder ??= holder;
+      if (this.#state === 'refused' && holder === undefined) return 'polled-free';
+      if (this.#state === 'refused' && holder !== this.#firstHolder) return 'polled-held';
+      if (this.#state === 'connecting' && holder === undefined) return 'free';
     }
   }
 }
@@ -92,7 +99,7 @@ export class TurnWait {
 /** Once per client rather than per key, because the mistake is usually made for many keys. */
 const warnedClients = new WeakSet<Client>();
 
-export async function isLockHeld(client: Client, key: string): Promise<boolean> {
+export async function readLock(client: Client, key: string): Promise<Item | null> {
   const item = await client.getItem(key);
   if (item?.ttlSeconds === null && !warnedClients.has(client)) {
     warnedClients.add(client);
@@ -101,5 +108,5 @@ export async function isLockHeld(client: Client, key: string): Promise<boolean> 
       `Give the lock its own key, such as ${previewValue(`lock:${key}`)}.`;
     process.emitWarning(message, { code: 'RAFTKV_LOCK_NEVER_EXPIRES' });
   }
-  return item !== null;
+  return item;
 }

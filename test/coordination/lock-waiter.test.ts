@@ -131,34 +131,45 @@ describe('a waiter that cannot subscribe', () => {
 
   const refuse = () => Promise.reject(new RaftkvError('NOT_DONE', 'too many subscriptions'));
 
-  it('tries to take a held lock, so that the leader knows of it, and writes no other item', async () => {
+  /** `poll` resolves after the waiter has read the lock several more times. */
+  function startPolling(store: Client, add: Client['add']) {
+    const time = createManualClock();
+    const getItem = vi.fn(store.getItem);
+    const outcome = waitForLock({ ...store, add, getItem, follow: refuse }, 'job', TTL, time.clock).catch((e) => e);
+    const poll = () => {
+      getItem.mockClear();
+      return time.advanceUntil(() => getItem.mock.calls.length >= 5, 60_000);
+    };
+    return { poll, outcome: () => time.settle(outcome, 60_000) };
+  }
+
+  it('only reads until the lock goes to someone else, and then tries to take it, so that the leader knows', async () => {
     const { store } = await newStore();
     await store.set('job', 'held', TTL);
-    const time = createManualClock();
     const add = vi.fn(store.add);
-    const waiting = waitForLock({ ...store, add, follow: refuse }, 'job', TTL, time.clock);
-    await time.settle(
-      vi.waitUntil(() => add.mock.calls.length >= 4, { timeout: 60_000 }),
-      1000,
-    );
+    const { poll, outcome } = startPolling(store, add);
+    await poll();
+    await store.touch('job', TTL.ttlSeconds);
+    await poll();
+    expect(add).toHaveBeenCalledTimes(1);
+    await store.set('job', 'held', TTL);
+    await poll();
+    expect(add.mock.calls.length).toBeGreaterThanOrEqual(4);
     expect([...(await store.list('job')).keys()]).toEqual(['job']);
     await store.delete('job');
-    await time.settle(waiting, 1000);
+    expect(await outcome()).toHaveProperty('token');
   });
 
   it('keeps waiting while the disks are full, and fails only once the lock is free', async () => {
     const { store } = await newStore();
     await store.set('job', 'held', TTL);
-    const time = createManualClock();
     const diskFull = new RaftkvError('NOT_DONE', 'disk full', '', undefined, 'DISK_FULL');
-    const add = vi.fn(store.add).mockRejectedValue(diskFull);
-    const outcome = waitForLock({ ...store, add, follow: refuse }, 'job', TTL, time.clock).catch((error) => error);
-    await time.settle(
-      vi.waitUntil(() => add.mock.calls.length >= 4, { timeout: 60_000 }),
-      1000,
-    );
+    const { poll, outcome } = startPolling(store, () => Promise.reject(diskFull));
+    await poll();
+    await store.set('job', 'held by another', TTL);
+    await poll();
     await store.delete('job');
-    expect(await time.settle(outcome, 1000)).toBe(diskFull);
+    expect(await outcome()).toBe(diskFull);
   });
 });
 
