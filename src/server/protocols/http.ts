@@ -97,7 +97,7 @@ export function createHttpProtocol(
     negotiate: () => null,
     capture: () => parser.responseOptions,
     subscriptionFormat: () => serverSentEventsFormat(parser.responseOptions.isChunked),
-    writeReply,
+    writeReply: (slot, context) => writeReply(slot, context, limits),
     encodeStatus,
     failures: FAILURE_REPLIES,
     tooManyConnections: TOO_MANY_CLIENTS,
@@ -133,7 +133,7 @@ function slotResponseOptions(slot: Slot): ResponseOptions {
   return slot.protocolData as ResponseOptions;
 }
 
-function writeReply(slot: Slot, context: ReplyContext): boolean {
+function writeReply(slot: Slot, context: ReplyContext, limits: ParserLimits): boolean {
   const shape = commandSpecOf(slot.command).reply;
   switch (shape) {
     case 'fixed':
@@ -143,7 +143,7 @@ function writeReply(slot: Slot, context: ReplyContext): boolean {
     case 'valuesWithCas':
       return writeReadReply(slot, context);
     case 'page':
-      return writeListing(slot, context);
+      return writeListing(slot, context, limits);
     case 'subscription':
       writeStreamHead(slot, context);
       return true;
@@ -274,10 +274,15 @@ function earlyStatusBytes({ yieldsSinceClientEnded }: Slot): number {
   return Math.floor(Math.log2(yieldsSinceClientEnded + 1));
 }
 
-function writeListing(slot: Slot, context: ReplyContext): boolean {
+function writeListing(slot: Slot, context: ReplyContext, limits: ParserLimits): boolean {
   if (!hasPage(slot)) {
     const { lockWaiters } = context.replica;
-    const parts = buildListingPage(slot, context, (listing, nowMs) => new JsonPage(listing, nowMs, lockWaiters));
+    const parts = buildListingPage(
+      slot,
+      context,
+      limits,
+      (listing, nowMs) => new JsonPage(listing, nowMs, lockWaiters),
+    );
     const sentBytes = earlyStatusBytes(slot);
     if (parts === null) {
       if (context.hasClientEnded) slot.yieldsSinceClientEnded++;

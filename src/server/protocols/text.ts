@@ -12,10 +12,12 @@ import { RequestParser } from '../../memcached/parser.ts';
 import { END, META_NOOP, OBJECT_TOO_LARGE, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
 import { argumentOf } from '../../requests/arguments.ts';
 import { Command, commandSpecOf } from '../../requests/commands.ts';
-import type { Output } from '../../requests/output.ts';
+import type { KeyList } from '../../requests/key-list.ts';
+import { COPIED_VALUE_BYTES_MAX, type Output } from '../../requests/output.ts';
 import { recordFetch } from '../requests/fetches.ts';
 import { buildListingPage, hasPage, sendPage } from '../requests/listing.ts';
 import type { Protocol, ReplyContext } from '../requests/protocol.ts';
+import { isInSnapshot, type SnapshotLimits } from '../requests/read-snapshot.ts';
 import type { Slot } from '../requests/slots.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { MemcachedOptions } from './memcached-stats.ts';
@@ -32,7 +34,8 @@ const LINE_END = Buffer.from('\r\n', 'latin1');
 const NO_PROGRESS = { kind: 'values', keyCount: 0, valueBytes: 0 } as const;
 
 /** @param binary takes over the connections that start with its magic byte */
-export function createTextProtocol({ limits, users, stats }: MemcachedOptions, binary: Protocol): Protocol {
+export function createTextProtocol(options: MemcachedOptions, binary: Protocol): Protocol {
+  const { limits, users } = options;
   const parser = new RequestParser(limits);
   return {
     parser,
@@ -41,7 +44,7 @@ export function createTextProtocol({ limits, users, stats }: MemcachedOptions, b
     negotiate: (firstByte) => (isBinaryMagicByte(firstByte) ? binary : null),
     capture: (command, input) => captureOptions(parser, command, input),
     subscriptionFormat: () => lineFormat(parser.listingFlags),
-    writeReply: (slot, context) => writeReply(slot, context, stats),
+    writeReply: (slot, context) => writeReply(slot, context, options),
     encodeStatus,
     failures: TEXT_FAILURES,
     tooManyConnections: TOO_MANY_CONNECTIONS,
@@ -59,13 +62,13 @@ function captureOptions(parser: RequestParser, command: Command, input: Buffer):
   return new ReplyOptions(parser.meta.text(input), parser.meta.has('q'), parser.valueEnd - parser.valueStart);
 }
 
-function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['stats']): boolean {
+function writeReply(slot: Slot, context: ReplyContext, { limits, stats }: MemcachedOptions): boolean {
   const shape = commandSpecOf(slot.command).reply;
   switch (shape) {
     case 'values':
     case 'valuesWithCas':
       return slot.execution === 'read'
-        ? writeReadReply(slot, shape === 'valuesWithCas', context)
+        ? writeReadReply(slot, shape === 'valuesWithCas', context, limits)
         : writeFoundItems(slot, shape === 'valuesWithCas', context);
     case 'status':
     case 'tooLarge':
@@ -98,7 +101,7 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
     case 'sizeDump':
       return writeDump(slot, SIZE_DUMP_FORMAT, context);
     case 'page':
-      return writePage(slot, context);
+      return writePage(slot, context, limits);
     case 'sync':
       context.output.bytes(META_NOOP);
       return true;
@@ -109,20 +112,21 @@ function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['
 }
 
 /**
- * Reads the keys from the store as it writes them. A small multi-get is never interrupted, so it sees a single moment
- * and no partial transaction.
+ * Reads the keys from the store as it writes them. Within its snapshot, a multi-get does not wait for its client or for
+ * a time slice, and leaves the excess to the socket's buffer. Only a value that is sent in pieces can suspend it there,
+ * and it then keeps the rest of the snapshot.
  */
-function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
+function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext, limits: SnapshotLimits): boolean {
   const { output, replica } = context;
-  const { keys, progress } = slot;
+  const { keys, progress, kept } = slot;
   let { keyCount, valueBytes } = progress?.kind === 'values' ? progress : NO_PROGRESS;
   const hasManyKeys = keys !== null && keys.bytes.length >= THRESHOLDS.largeKeyListBytes;
   if (hasManyKeys && keyCount === 0 && !context.continueOrYield()) return false;
+  let maySuspend = keyCount > 0 || !hasManyKeys;
   for (;;) {
     const key = keys === null ? slot.key : keys.next();
-    const item = replica.get(key) ?? null;
+    const item = (kept?.length ? kept[0]?.item : replica.get(key)) ?? null;
     const itemBytes = item === null ? 0 : item.valueLength;
-    const maySuspend = keyCount === 0 ? !hasManyKeys : valueBytes + itemBytes > THRESHOLDS.atomicReadBytesMax;
     if (!context.continueOrYieldBeforeValue(itemBytes) && maySuspend) {
       keys?.undoNext();
       return saveProgressAndYield(slot, keyCount, valueBytes);
@@ -131,13 +135,33 @@ function writeReadReply(slot: Slot, withCas: boolean, context: ReplyContext): bo
     valueBytes += itemBytes;
     if (item !== null) writeValue(output, key, item, withCas);
     recordFetch(slot, key, item, context);
+    if (kept?.length) slot.releaseKeptItems();
     if (keys === null || keys.isAtEnd) break;
-    // A large value, after which nothing may be written until it is sent, always exceeds the byte threshold.
-    const isLargeRead = keyCount >= THRESHOLDS.atomicReadKeysMax || valueBytes > THRESHOLDS.atomicReadBytesMax;
-    if (!context.continueOrYieldAfterKey() && isLargeRead) return saveProgressAndYield(slot, keyCount, valueBytes);
+    maySuspend = kept !== null || !isInSnapshot(keyCount, valueBytes, limits);
+    if (context.continueOrYieldAfterKey() || (!maySuspend && itemBytes <= COPIED_VALUE_BYTES_MAX)) continue;
+    if (!maySuspend) keepRestOfSnapshot(slot, keys.newIterator(), keyCount, valueBytes, context, limits);
+    return saveProgressAndYield(slot, keyCount, valueBytes);
   }
   output.bytes(END);
   return true;
+}
+
+function keepRestOfSnapshot(
+  slot: Slot,
+  keys: KeyList,
+  writtenCount: number,
+  writtenBytes: number,
+  { replica }: ReplyContext,
+  limits: SnapshotLimits,
+): void {
+  let valueBytes = writtenBytes;
+  for (let keyCount = 0; !keys.isAtEnd && isInSnapshot(keyCount, valueBytes, limits); keyCount++) {
+    const key = keys.next();
+    if (keyCount < writtenCount) continue;
+    const item = replica.get(key);
+    slot.keepItem(key, item);
+    valueBytes += item?.valueLength ?? 0;
+  }
 }
 
 /** Writes the items that a request found when it was applied from the log. */
@@ -187,10 +211,13 @@ function writeDump(slot: Slot, format: DumpFormat, context: ReplyContext): boole
   return true;
 }
 
-function writePage(slot: Slot, context: ReplyContext): boolean {
+function writePage(slot: Slot, context: ReplyContext, limits: SnapshotLimits): boolean {
   const { flags } = replyOptionsOf(slot);
   const waiters = argumentOf(slot, 'listing').isLocksOnly ? context.replica.lockWaiters : undefined;
-  if (!hasPage(slot) && buildListingPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs, waiters)) === null)
+  if (
+    !hasPage(slot) &&
+    buildListingPage(slot, context, limits, (_, nowMs) => new LinePage(flags, nowMs, waiters)) === null
+  )
     return false;
   return sendPage(slot, context);
 }

@@ -6,6 +6,7 @@ import { argumentOf } from '../../requests/arguments.ts';
 import { ListingSurvey } from './listing-survey.ts';
 import { type Page, type PageChunk, totalChunkBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
+import { isInSnapshot, type SnapshotLimits } from './read-snapshot.ts';
 import type { Slot } from './slots.ts';
 
 /** The reply to `list`: one page of items, encoded at a single moment and then sent as fast as the client reads. */
@@ -17,6 +18,7 @@ import type { Slot } from './slots.ts';
 export function buildListingPage(
   slot: Slot,
   context: ReplyContext,
+  limits: SnapshotLimits,
   createPage: (listing: ListingRequest, nowMs: number) => Page,
 ): readonly PageChunk[] | null {
   const listing = argumentOf(slot, 'listing');
@@ -35,14 +37,14 @@ export function buildListingPage(
     progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
   const keys = isFiltered ? survey?.foundKeys : listing.namedKeys;
   const next = keys
-    ? (writeNamedItems(keys, listing, context, page) ?? survey?.nextKey ?? null)
+    ? (writeNamedItems(keys, listing, context, limits, page) ?? survey?.nextKey ?? null)
     : writeItemsAndFolders(store, listing, from, timeMs, page);
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
   // A search returns instead, so that its caller sees progress and can give up.
   if (next !== null && page.isEmpty && listing.pattern === undefined) {
     const passed = { nextKey: next, changeOffset: store.changes.end };
     slot.progress = listing.isLocksOnly ? new ListingSurvey(listing, next, slot) : { kind: 'scan', passed };
-    return buildListingPage(slot, context, createPage);
+    return buildListingPage(slot, context, limits, createPage);
   }
   page.end(next);
   const parts = page.take();
@@ -51,19 +53,25 @@ export function buildListingPage(
   return parts;
 }
 
-/** Returns the first key that does not fit into the page, if any. */
+/** Returns the first key that does not fit into the page, if any. The snapshot of the client's own keys always fits. */
 function writeNamedItems(
   keys: readonly Buffer[],
   listing: ListingRequest,
   context: ReplyContext,
+  limits: SnapshotLimits,
   page: Page,
 ): Buffer | null {
   const { store, timeMs } = context.replica.view;
+  let itemCount = 0;
+  let valueBytes = 0;
   for (const key of keys) {
     const item = store.find(key, 0, key.length);
     if (item === undefined || item.expiresAtMs <= timeMs || (listing.isLocksOnly && !isListedLock(item))) continue;
-    if (page.isFull) return key;
+    const mustFit = listing.namedKeys !== undefined && isInSnapshot(itemCount, valueBytes, limits);
+    if (itemCount === listing.itemsMax || (page.isFull && !mustFit)) return key;
     page.item(item);
+    itemCount++;
+    valueBytes += item.valueLength;
   }
   return null;
 }

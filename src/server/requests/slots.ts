@@ -20,6 +20,8 @@ import { bytesSharedWithStore, type PageChunk } from './page.ts';
  * key and its entry in the replica's queue.
  */
 const SLOT_OVERHEAD_BYTES = 896;
+/** The estimated memory of a `KeptItem`, without its key and value. */
+const KEPT_ITEM_OVERHEAD_BYTES = 200;
 
 /** The pipeline that a slot belongs to. */
 export interface SlotOwner {
@@ -31,6 +33,12 @@ export interface SlotOwner {
 
 /** An item in the store or, if it lacks `copyValue`, a copy from when its operation was applied. */
 export type FoundItem = Omit<Item, 'value' | 'copyValue'> & Partial<Pick<Item, 'copyValue'>>;
+
+/** What a key of a multi-get had at the moment of its snapshot. */
+interface KeptItem {
+  readonly key: string;
+  readonly item: FoundItem | null;
+}
 
 /** What a protocol remembers about a request in order to reply. Only that protocol looks inside. */
 export interface ProtocolData {
@@ -107,6 +115,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
   cas: Cas = 0;
   /** For a request that returns items and goes through the log: the item of each key, or null for a miss. */
   found: (FoundItem | null)[] | null = null;
+  /** For a read that was suspended within its snapshot: the items that it has yet to write, in order. */
+  kept: KeptItem[] | null = null;
   /** The encoded reply, for the reply shape `fixed`. */
   reply: Buffer = EMPTY_REPLY;
   progress: ReplyProgress | null = null;
@@ -165,6 +175,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.code = 'ok';
     this.detail = null;
     this.found = null;
+    this.kept = null;
     this.reply = EMPTY_REPLY;
     this.progress = null;
     this.yieldsSinceClientEnded = 0;
@@ -206,11 +217,40 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.owner?.addQueuedBytes(bytes);
   }
 
+  /** Copies an item for a reply that is written later. A large value is shared with the store. */
+  keepItem(key: string, stored: Item | undefined): void {
+    const kept = { key, item: stored === undefined ? null : copyFoundItem(stored) };
+    // As in `onWriteResult`.
+    if (stored !== undefined) stored.accessedAtSeconds = Math.abs(stored.accessedAtSeconds);
+    this.kept ??= [];
+    this.kept.push(kept);
+    this.#chargeKeptItem(kept, 1);
+  }
+
+  /** Releases the first of the kept items, or as many as given. */
+  releaseKeptItems(count = 1): void {
+    for (const kept of this.kept?.splice(0, count) ?? []) this.#chargeKeptItem(kept, -1);
+  }
+
+  #chargeKeptItem({ key, item }: KeptItem, sign: 1 | -1): void {
+    const value = item?.stableValue ?? '';
+    const isShared = typeof value !== 'string';
+    if (isShared) this.#pool.memory.addValue(sign * value.length);
+    this.chargeMemory(sign * (KEPT_ITEM_OVERHEAD_BYTES + key.length + (isShared ? 0 : value.length)));
+  }
+
   /** The memory that only this request holds. It excludes large values that the store still references. */
   exclusivelyHeldBytes(): number {
     const { replica } = this.#pool;
     if (this.progress?.kind === 'page') return this.heldBytes - bytesSharedWithStore(this.progress.parts, replica);
-    if (this.found === null) return this.heldBytes;
+    if (this.found === null) {
+      let bytes = this.heldBytes;
+      for (const { key, item } of this.kept ?? []) {
+        const value = item?.stableValue;
+        if (Buffer.isBuffer(value) && replica.get(key)?.stableValue !== value) bytes += value.length;
+      }
+      return bytes;
+    }
     const keys = this.keys?.newIterator() ?? null;
     let bytes = SLOT_OVERHEAD_BYTES;
     for (const item of this.found) {
@@ -327,7 +367,7 @@ export class SlotPool {
   /** Enough slots for a busy event loop iteration. */
   static readonly POOLED_MAX = 4096;
   readonly replica: Pick<Replica, 'get'>;
-  readonly memory: Pick<PortMemory, 'add' | 'reclaim'>;
+  readonly memory: Pick<PortMemory, 'add' | 'addValue' | 'reclaim'>;
   readonly largeWrites: Pick<LargeWrites, 'onWriteProposed' | 'onWriteCompleted'>;
   readonly windows: Readonly<Record<'reads' | 'writes', Pick<RequestWindow, 'onSubmitted' | 'onCompleted'>>>;
   readonly #freeSlots: Slot[] = [];
@@ -354,6 +394,7 @@ export class SlotPool {
 
   /** The slot must have left its queue and received all its results. */
   release(slot: Slot): void {
+    if (slot.kept !== null) slot.releaseKeptItems(slot.kept.length);
     this.memory.add(-slot.heldBytes);
     if (this.#freeSlots.length >= SlotPool.POOLED_MAX) return;
     slot.reset();

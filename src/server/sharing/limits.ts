@@ -106,12 +106,6 @@ export const THRESHOLDS = {
   httpRequestsPerTimeCheck: 16,
 
   // Reads.
-  /**
-   * A multi-get within both bounds is never interrupted, so it sees no partial transaction
-   * (docs/reference/memcached-protocol.md).
-   */
-  atomicReadKeysMax: 100,
-  atomicReadBytesMax: 64 * KIB,
   /** A read with more bytes of keys, about 100 typical ones, is executed before a later write instead of proposed. */
   proposedKeyListBytesMax: 4 * KIB,
 

@@ -171,15 +171,17 @@ describe('a listing', () => {
     expect((await get('/items/?prefix=u')).remedy).toContain('/items?prefix=');
   });
 
-  it('of named items is one page for 100 keys and 64 KiB, and continues beyond the size of a page', async () => {
+  it('of named items is one page for what a transaction can write, and continues beyond that', async () => {
     const { store, pagesOf } = await serve();
     const query = range(100)
       .map((i) => `key=k:${i}`)
       .join('&');
-    await store(range(100).map((i) => ({ key: `k:${i}`, value: '"'.repeat(655) })));
-    expect(await pagesOf(`/items?${query}`)).toHaveLength(1);
-    await store([{ key: 'k:3', value: 'x'.repeat(300_000) }]);
-    expect((await pagesOf(`/items?${query}`)).map(({ items }) => items.length)).toEqual([4, 96]);
+    const pageSizesOf = async (path: string) => (await pagesOf(path)).map(({ items }) => items.length);
+    await store(range(100).map((i) => ({ key: `k:${i}`, value: 'x'.repeat(11_000) })));
+    expect(await pageSizesOf(`/items?${query}`)).toEqual([100]);
+    expect(await pageSizesOf(`/items?${query}&limit=60`)).toEqual([60, 40]);
+    await store([{ key: 'k:3', value: 'x'.repeat(1_000_000) }]);
+    expect(await pageSizesOf(`/items?${query}`)).toEqual([12, 88]);
   });
 
   it.each([
