@@ -9,7 +9,8 @@ import { isSamePath } from '../../base/user-input.ts';
 import { nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { NodeFiles } from '../../server/requests/protocol.ts';
-import { CLUSTER_NAME, UNIT_DATA_DIR } from '../terminal/options.ts';
+import { isDefaultClusterName } from '../files/cluster-name.ts';
+import { UNIT_DATA_DIR } from '../terminal/options.ts';
 
 /** What a node with the configured cluster name has reported about itself. */
 export interface ReachedNode {
@@ -67,7 +68,7 @@ function isClone({ cluster, file, dataDir }: Config, directory: string, files: N
   const original = files.config ?? resolve(files.directory, relative(directory, file));
   if (isSamePath(original, file)) return false;
   try {
-    return readFileSync(file).equals(readFileSync(original)) || cluster === CLUSTER_NAME;
+    return readFileSync(file).equals(readFileSync(original)) || isDefaultClusterName(cluster);
   } catch {
     return false;
   }

@@ -2,7 +2,7 @@ import { InvalidArgumentError, Option } from 'commander';
 import { isSameHost } from '../../base/addresses.ts';
 import type { InitOptions } from '../commands/init/init.ts';
 import type { Command } from '../terminal/command.ts';
-import { CLUSTER_NAME, CONFIG_FILE, listParser, parseHost, parseId } from '../terminal/options.ts';
+import { CONFIG_FILE, listParser, parseHost, parseId } from '../terminal/options.ts';
 import { UsageError } from '../terminal/output.ts';
 
 const PRODUCTION_CLUSTER_NAME = 'production';
@@ -23,7 +23,10 @@ export function addInitCommand(program: Command): void {
         .conflicts('hosts'),
     )
     .option('--hosts <names>', 'comma-separated hosts, with one node on each; can be repeated', parseHosts)
-    .option('--cluster <name>', 'name of the cluster; nodes reject peers with a different cluster name', CLUSTER_NAME)
+    .option(
+      '--cluster <name>',
+      'name of the cluster, which all of its nodes must share (default: demo- and a random suffix, or one derived from --hosts)',
+    )
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients and the data page (default: only on loopback)')
     .option('--no-http', 'leave out the HTTP ports')
@@ -49,9 +52,8 @@ async function runInit(
     if (options.archiver !== undefined) throw new UsageError('--archiver needs --production; did you mean --archive?');
     return (await import('../commands/init/init.ts')).initCommand(options);
   }
-  const isDefault = (name: string) => command.getOptionValueSource(name) === 'default';
-  const cluster = isDefault('cluster') ? PRODUCTION_CLUSTER_NAME : options.cluster;
-  const out = isDefault('out') ? cluster : options.out;
+  const { cluster = PRODUCTION_CLUSTER_NAME } = options;
+  const out = command.getOptionValueSource('out') === 'default' ? cluster : options.out;
   return (await import('../commands/init/production.ts')).initProductionCommand({ ...options, cluster, out });
 }
 

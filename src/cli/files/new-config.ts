@@ -1,11 +1,10 @@
-import { randomUUID } from 'node:crypto';
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { isPortFree } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
-import { CLUSTER_NAME } from '../terminal/options.ts';
+import { generateClusterName } from './cluster-name.ts';
 import { createFile, ensureDirectory } from './durable-files.ts';
 
 /** The configuration of a new cluster, for `raftkv init`, `raftkv spawn` and `raftkv certs`. */
@@ -53,8 +52,7 @@ export async function createLocalCluster(file: string, defaults = DEFAULT_PORTS)
   await ensureDirectory(dirname(file));
   // This file is only used on this machine, so an absolute path is fine.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
-  // Projects get the same ports. With the same name too, a client would take another project's cluster for a restore.
-  const cluster = `${CLUSTER_NAME}-${randomUUID().slice(0, 6)}`;
+  const cluster = generateClusterName();
   await createFile(file, formatConfig({ $schema, cluster, dataDir: '.', ...optionalHttpSettings(nodes) }, nodes));
 }
 

@@ -14,8 +14,6 @@ export const CONFIG_FILE = 'cluster.json';
 /** Created by `raftkv spawn` if there is no `CONFIG_FILE`. */
 export const LOCAL_CONFIG_FILE = 'raftkv-data/cluster.json';
 const CONFIG_FILE_DEFAULT = !existsSync(CONFIG_FILE) && existsSync(LOCAL_CONFIG_FILE) ? LOCAL_CONFIG_FILE : CONFIG_FILE;
-/** The default name of a new cluster. */
-export const CLUSTER_NAME = 'demo';
 /** The data directory of the units in deploy/systemd. */
 export const UNIT_DATA_DIR = '/var/lib/raftkv';
 /** Long enough that renewal is rare, short enough that a leaked key eventually expires. */

@@ -8,6 +8,7 @@ import { type InitOptions, initCommand } from '../../../src/cli/commands/init/in
 import { createLocalCluster, ignoreInGit, withHttpPorts } from '../../../src/cli/files/new-config.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { type PortBlock, reservePorts } from '../../../src/library/ports.ts';
+import { runCommandInProcess } from '../../support/command-in-process.ts';
 
 let folder: string;
 let block: PortBlock;
@@ -43,7 +44,7 @@ describe('raftkv init', () => {
       return true;
     });
     const out = join(folder, options.out ?? 'cluster.json');
-    await initCommand({ cluster: 'demo', tls: false, ...options, out }, defaults());
+    await initCommand({ tls: false, ...options, out }, defaults());
     return loadConfig({ file: out, environment: {} }).config;
   };
 
@@ -143,6 +144,23 @@ describe('raftkv init', () => {
     expect(warned.includes('"httpPort"')).toBe(!http);
     await expect(init({ nodes: 1 })).rejects.toThrow();
     expect(warned).toBe('');
+  });
+
+  /** Runs the command line in a new project, and returns the name of its cluster. */
+  const nameOf = async (...args: string[]) => {
+    const file = join(mkdtempSync(join(folder, 'project-')), 'cluster.json');
+    await runCommandInProcess(['init', '--tls', '--out', file, ...args]);
+    return loadConfig({ file, environment: {} }).config.cluster;
+  };
+
+  it.each([['--nodes=1'], ['--hosts=127.0.0.1']])('gives two projects different names with %s', async (option) => {
+    expect(await nameOf(option)).not.toBe(await nameOf(option));
+  });
+
+  it('gives the same name to the same hosts only', async () => {
+    const name = await nameOf('--hosts=db-1,db-2,db-3');
+    expect(await nameOf('--hosts=db-1,db-2', '--hosts=DB-3')).toBe(name);
+    expect(await nameOf('--hosts=db-4,db-5,db-6')).not.toBe(name);
   });
 
   it('puts one node on each host, and prints the command to run on each', async () => {

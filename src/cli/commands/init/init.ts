@@ -6,6 +6,7 @@ import { shellQuote } from '../../../base/shell.ts';
 import { isSamePath } from '../../../base/user-input.ts';
 import { loadConfig, readEnvironment, validateConfigObject } from '../../../config/load.ts';
 import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../../config/schema.ts';
+import { generateClusterName } from '../../files/cluster-name.ts';
 import { createFile } from '../../files/durable-files.ts';
 import {
   ARCHIVE_DIR,
@@ -59,7 +60,7 @@ function unusedDataDir(directory: string, others: readonly Config[]): string {
 
 export interface InitOptions {
   readonly out: string;
-  readonly cluster: string;
+  readonly cluster?: string;
   readonly nodes?: number;
   /** Put one node on each of these hosts. If absent, all nodes run on this machine. */
   readonly hosts?: readonly string[];
@@ -78,7 +79,7 @@ function archiveSettingsFor(dataDir: string) {
 
 /** @throws RaftkvError CONFIG_INVALID if the options yield an invalid configuration; see also `createLocalCluster` */
 export async function initCommand(options: InitOptions, defaults = DEFAULT_PORTS): Promise<void> {
-  const { out, cluster, hosts, tls, archive = false } = options;
+  const { out, hosts, cluster = generateClusterName(hosts), tls, archive = false } = options;
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
   const nodes = await createNodes(options, defaults, others.flatMap(localPortsOf));
