@@ -1,4 +1,3 @@
-import type { Command as PlainCommand } from 'commander';
 import { addArchiveCommands } from './definitions/archive.ts';
 import { addBenchCommand } from './definitions/bench.ts';
 import { addBundleCommand } from './definitions/bundle.ts';
@@ -33,13 +32,6 @@ import type { Command } from './terminal/command.ts';
  * Registers the commands. Their options and help texts are in `definitions/`, which is also the source of the shell
  * completions and the man page. Their implementations are in `commands/`, and are loaded only when they run.
  */
-
-/**
- * The commands for a running cluster that only a configuration can name. Those for the client port are checked by
- * `loadClientTarget`. The others run a server or work on this machine's files, so they cannot mean a URL.
- */
-const ADMIN_COMMANDS =
-  /^(status|top|slowlog|check|changes|undo|member .*|upgrade .*|snapshot save|archive status|archive verify)$/;
 
 /** Creates the `raftkv` command with all of its subcommands. */
 export function createProgram(): Command {
@@ -79,16 +71,5 @@ Exit codes: 0 success, 1 failure, 2 usage error`);
   addUpgradeCommands(program);
   addUsageCommands(program);
   groupCommands(program);
-  for (const command of program.commands) command.hook('preAction', checkClusterChoice);
   return program;
-}
-
-/** @param leaf `command` itself, or the subcommand that is about to run */
-async function checkClusterChoice(command: PlainCommand, leaf: PlainCommand): Promise<void> {
-  const { config, invocation, at, archive, offline } = leaf.opts();
-  const name = leaf === command ? command.name() : `${command.name()} ${leaf.name()}`;
-  const isAdminCommand = name === 'export' ? at !== undefined : ADMIN_COMMANDS.test(name);
-  const readsOnlyGivenArchive = archive !== undefined && offline;
-  if (!isAdminCommand || readsOnlyGivenArchive) return;
-  await (await import('./admin/cluster-choice.ts')).requireOneCluster(config, invocation);
 }

@@ -26,7 +26,16 @@ export interface ApplicationAccess {
   readonly tlsSettingNames: TlsSettingNames;
 }
 
-export const PATH_VARIABLES = ['RAFTKV_AUTH_FILE', 'RAFTKV_TLS_CA', 'RAFTKV_TLS_CLIENT_CERT', 'RAFTKV_TLS_CLIENT_KEY'];
+export interface NamedLogin {
+  readonly user: string;
+  /** Undefined if an auth file has to supply it. */
+  readonly password: string | undefined;
+  /** The variable that names the user, if the source comes from variables. */
+  readonly variable: 'RAFTKV_URL' | 'RAFTKV_CREDENTIALS';
+}
+
+export const TLS_VARIABLES = ['RAFTKV_TLS_CA', 'RAFTKV_TLS_CLIENT_CERT', 'RAFTKV_TLS_CLIENT_KEY'];
+export const PATH_VARIABLES = ['RAFTKV_AUTH_FILE', ...TLS_VARIABLES];
 
 /** Returns an absolute path, or undefined if the variable is unset or empty. */
 export function readPathVariable(name: string): string | undefined {
@@ -49,6 +58,28 @@ export function readApplicationNodes({ url, credentials }: ApplicationSource): r
   return credentials === undefined ? [] : readBundleOptions(credentials).nodes;
 }
 
+/** Returns null if the source names no user. @throws RaftkvError CONFIG_INVALID */
+export function readNamedLogin({ url, credentials }: ApplicationSource): NamedLogin | null {
+  const fromUrl = url === undefined ? undefined : parseCommandUrl(url);
+  const user = fromUrl?.user ?? (credentials && readBundleOptions(credentials).user);
+  if (user === undefined) return null;
+  const variable = fromUrl?.user === undefined ? 'RAFTKV_CREDENTIALS' : 'RAFTKV_URL';
+  if (typeof fromUrl?.password === 'string') return { user, password: fromUrl.password, variable };
+  const password = credentials === undefined ? readPasswordVariable() : readBundlePassword(credentials);
+  return { user, password, variable };
+}
+
+/** Call this for a login from variables. @throws RaftkvError CONFIG_INVALID if RAFTKV_AUTH_FILE has another user */
+export async function requireOneUser(login: NamedLogin | null): Promise<void> {
+  const file = readPathVariable('RAFTKV_AUTH_FILE');
+  // Without a password, the file completes the login, and is checked then.
+  if (login?.password === undefined || file === undefined) return;
+  const { user } = await loadLogin(file, { keepsUser: true });
+  if (user === login.user) return;
+  const message = `${login.variable} names user ${login.user}, but RAFTKV_AUTH_FILE names user ${user}`;
+  throw new RaftkvError('CONFIG_INVALID', message, 'Unset one of the two variables.');
+}
+
 /** The URL overrides the directory, and variables supply what both lack. @throws RaftkvError CONFIG_INVALID */
 export async function loadApplicationAccess({ url, credentials }: ApplicationSource): Promise<ApplicationAccess> {
   const fromUrl = url === undefined ? undefined : parseCommandUrl(url);
@@ -62,7 +93,7 @@ export async function loadApplicationAccess({ url, credentials }: ApplicationSou
     };
   }
   const { nodes, user } = readBundleOptions(credentials);
-  const readLogin = () => `${fromUrl?.user ?? user} ${password ?? readBundleFile(credentials, 'password').trimEnd()}`;
+  const readLogin = () => `${fromUrl?.user ?? user} ${password ?? readBundlePassword(credentials)}`;
   const ca = join(credentials, 'ca.crt');
   const pem = join(credentials, 'client.pem');
   return {
@@ -88,12 +119,20 @@ function parseCommandUrl(url: string): ReturnType<typeof parseUrl> {
 }
 
 async function completeLogin(user: string | undefined, urlPassword: string | undefined): Promise<ServerLogin | null> {
-  const password = urlPassword ?? (process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined);
+  const password = urlPassword ?? readPasswordVariable();
   if (user !== undefined && password !== undefined) return `${user} ${password}`;
   const file = readPathVariable('RAFTKV_AUTH_FILE');
   const login = file === undefined ? null : await loadLogin(file, { keepsUser: true });
   if (password === undefined && (user === undefined || user === login?.user)) return login;
-  throw new RaftkvError(
+  throw incompleteLoginError(user);
+}
+
+function readPasswordVariable(): string | undefined {
+  return process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined;
+}
+
+export function incompleteLoginError(user: string | undefined): RaftkvError {
+  return new RaftkvError(
     'CONFIG_INVALID',
     user === undefined ? 'RAFTKV_PASSWORD is set, but the URL has no user' : "there is no password for the URL's user",
     'Use raftkv://user@host with RAFTKV_PASSWORD, or set RAFTKV_AUTH_FILE to a file containing one line, user:password.',
@@ -132,6 +171,10 @@ function parseObject(json: string): Record<string, unknown> {
   } catch {
     return {};
   }
+}
+
+function readBundlePassword(directory: string): string {
+  return readBundleFile(directory, 'password').trimEnd();
 }
 
 function readBundleFile(directory: string, name: string): string {

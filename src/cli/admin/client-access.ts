@@ -9,6 +9,8 @@ import type { ServerAccess } from './text-connection.ts';
 
 /** Derives the addresses and credentials for the nodes' client ports from the cluster configuration. */
 
+export const TLS_SETTING_NAMES = { ca: 'tls.ca', keyPair: 'tls.clientCert and tls.clientKey' };
+
 /** @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID */
 export async function loadNodeAccess(
   config: Config,
@@ -19,15 +21,16 @@ export async function loadNodeAccess(
   return nodes.map((node) => ({
     address: { host: node.host, port: node.clientPort },
     tls,
-    tlsSettingNames: { ca: 'tls.ca', keyPair: 'tls.clientCert and tls.clientKey' },
+    tlsSettingNames: TLS_SETTING_NAMES,
     login,
     verify: (server) => verifyNode(config, node, server),
   }));
 }
 
-async function loadClientTls(
+/** Returns null if the client ports do not use TLS. @throws RaftkvError TLS_INVALID */
+export async function loadClientTls(
   config: Config,
-  nodes: readonly StatusTarget[],
+  nodes: readonly StatusTarget[] = [],
 ): Promise<(() => ConnectionOptions) | null> {
   const { tls } = config;
   if (tls === undefined || tls.clients === 'plain') return null;

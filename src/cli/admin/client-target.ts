@@ -14,15 +14,19 @@ import type { Invocation } from '../terminal/invocation.ts';
 import { UsageError } from '../terminal/output.ts';
 import {
   type ApplicationSource,
+  incompleteLoginError,
   loadApplicationAccess,
   PATH_VARIABLES,
+  readNamedLogin,
   readPathVariable,
   readSourceVariables,
+  requireOneUser,
+  TLS_VARIABLES,
 } from './application-access.ts';
-import { credentialSettingsOf, loadNodeAccess } from './client-access.ts';
-import { loadClientConfig } from './client-config.ts';
-import { createNameVerifier, createVerifyingDial, verifyCluster } from './cluster-check.ts';
-import { requireOneCluster } from './cluster-choice.ts';
+import { credentialSettingsOf, loadClientTls, loadNodeAccess, TLS_SETTING_NAMES } from './client-access.ts';
+import { loadAgreedConfig } from './client-config.ts';
+import { createNameVerifier, createVerifyingDial, verifyCluster, verifyNode } from './cluster-check.ts';
+import { LoginSource } from './credentials.ts';
 import type { ServerAccess } from './text-connection.ts';
 
 /** Selects the cluster of a command that needs only the client port: by `cluster.json`, or as an application does. */
@@ -33,12 +37,12 @@ export interface TargetOptions extends ApplicationSource {
 }
 
 export interface ClientTarget {
-  /** Null with an application's URL or directory, which give no access to the admin port. */
+  /** Null with an application's URL, directory or login, which give no access to the admin port. */
   readonly config: Config | null;
   /** Without a configuration, this is the first address until a node has reported the name. */
   readonly cluster: string;
   readonly nodes: readonly ServerAccess[];
-  /** The variables with which a child process selects the same cluster, from any directory. */
+  /** Gives a child process the same cluster and user in any directory, and unsets what an option has overridden. */
   readonly environment: NodeJS.ProcessEnv;
 }
 
@@ -50,50 +54,72 @@ const OUTER_CONFIG_VARIABLE = 'RAFTKV_OUTER_CONFIG';
  * `requireOneCluster`
  */
 export async function loadClientTarget(options: TargetOptions): Promise<ClientTarget> {
-  const { invocation } = options;
-  const source = selectApplicationSource(options);
-  invocation.usesUrl = source !== null && source.credentials === undefined;
-  if (source !== null) return loadApplicationTarget(source);
-  await requireOneCluster(options.config, invocation);
-  const isInherited = invocation.config === undefined && !existsSync(options.config);
-  const config = loadConfigOrSuggestUrl((isInherited && readPathVariable(OUTER_CONFIG_VARIABLE)) || options.config);
-  const isImplicit = invocation.config === undefined && readSourceVariables() === null;
-  return {
-    config,
-    cluster: config.cluster,
-    nodes: await loadNodeAccess(config),
-    environment: { ...absolutePathVariables(), [isImplicit ? OUTER_CONFIG_VARIABLE : 'RAFTKV_CONFIG']: config.file },
-  };
-}
-
-function selectApplicationSource({ config, url, credentials, invocation }: TargetOptions): ApplicationSource | null {
+  const { config: file, url, credentials, invocation } = options;
   if ((url ?? credentials) !== undefined) {
     if (invocation.hasConfigOption) throw new UsageError('--config cannot be combined with --url or --credentials');
-    return { url, credentials: credentials && resolve(credentials) };
+    return loadApplicationTarget({ url, credentials: credentials && resolve(credentials) }, invocation);
   }
-  // The default file has the operator's login, so it is preferred to variables that name the same cluster. Under `lock`
-  // or `follow`, however, the variables name the cluster of the enclosing command.
-  const usesDefaultFile = existsSync(config) && process.env[TREE_VARIABLE] === undefined;
-  return invocation.config !== undefined || usesDefaultFile ? null : readSourceVariables();
+  const source = invocation.hasConfigOption ? null : readSourceVariables();
+  if (source !== null) await requireOneUser(readNamedLogin(source));
+  if (invocation.config !== undefined) return loadConfiguredTarget(options, source);
+  // Under `lock` or `follow`, the variables name the cluster of the enclosing command, whatever the directory has.
+  if (source !== null && (!existsSync(file) || process.env[TREE_VARIABLE] !== undefined))
+    return loadApplicationTarget(source, invocation);
+  const inherited = existsSync(file) ? undefined : readPathVariable(OUTER_CONFIG_VARIABLE);
+  return loadConfiguredTarget({ config: inherited ?? file, invocation }, source);
 }
 
-function loadConfigOrSuggestUrl(file: string): Config {
+/** @param source the variables, unless `--config` overrides them */
+async function loadConfiguredTarget(options: TargetOptions, source: ApplicationSource | null): Promise<ClientTarget> {
+  const { config, login } = await loadConfigOrSuggestUrl(options);
+  const isImplicit = options.invocation.config === undefined && source === null;
+  const environment = {
+    ...absolutePathVariables(),
+    ...sourceVariables(source ?? {}),
+    [isImplicit ? OUTER_CONFIG_VARIABLE : 'RAFTKV_CONFIG']: config.file,
+  };
+  const { cluster } = config;
+  if (source !== null && login?.password !== undefined)
+    return { config: null, cluster, nodes: await loadApplicationNodesOf(config, source), environment };
+  const nodes = await loadNodeAccess(config);
+  const isNamedUser = (node: ServerAccess) => node.login instanceof LoginSource && node.login.user === login?.user;
+  if (login !== null && !nodes.every(isNamedUser)) throw incompleteLoginError(login.user);
+  return { config, cluster, nodes, environment };
+}
+
+async function loadConfigOrSuggestUrl(options: TargetOptions): ReturnType<typeof loadAgreedConfig> {
   try {
-    return loadClientConfig(file);
+    return await loadAgreedConfig(options);
   } catch (error) {
     if (!(error instanceof RaftkvError)) throw error;
-    if (error.code !== 'CONFIG_NOT_FOUND' && !existsSync(resolve(file, 'options.mjs'))) throw error;
+    if (error.code !== 'CONFIG_NOT_FOUND' && !existsSync(resolve(options.config, 'options.mjs'))) throw error;
     const remedy = `${error.remedy}\nOn an application's machine, pass --url or --credentials instead.`;
     throw new RaftkvError(error.code, error.message, remedy, error);
   }
 }
 
-async function loadApplicationTarget(source: ApplicationSource): Promise<ClientTarget> {
-  for (const warning of readEnvironment(process.env).warnings) printWarning(warning);
+/** The configuration only verifies the nodes, and supplies the certificates that a URL lacks. */
+async function loadApplicationNodesOf(config: Config, source: ApplicationSource): Promise<ServerAccess[]> {
+  const { nodes, ...access } = await loadApplicationAccess(source);
+  const hasCertificates = source.credentials !== undefined || TLS_VARIABLES.some(readPathVariable);
+  const tls = hasCertificates ? null : await loadClientTls(config);
+  return nodes.map(parseAddress).map((address) => ({
+    ...access,
+    ...(tls !== null && { tls, tlsSettingNames: TLS_SETTING_NAMES }),
+    address,
+    verify: (server) => verifyNode(config, { host: address.host, clientPort: address.port }, server),
+  }));
+}
+
+async function loadApplicationTarget(source: ApplicationSource, invocation: Invocation): Promise<ClientTarget> {
+  invocation.usesUrl = source.credentials === undefined;
+  const { settings, warnings } = readEnvironment(process.env);
+  for (const warning of warnings) printWarning(warning);
   for (const name of source.credentials === undefined ? [] : ['RAFTKV_PASSWORD', ...PATH_VARIABLES])
     if (process.env[name]) printWarning(`environment: ${name} has no effect with a credentials directory`);
   const { nodes, ...access } = await loadApplicationAccess(source);
-  const verifier = createNameVerifier();
+  const namedCluster = settings.find(({ name }) => name === 'RAFTKV_CLUSTER')?.value;
+  const verifier = createNameVerifier(namedCluster ? `${namedCluster}` : undefined);
   return {
     config: null,
     get cluster() {
@@ -106,11 +132,15 @@ async function loadApplicationTarget(source: ApplicationSource): Promise<ClientT
     })),
     environment: {
       ...absolutePathVariables(),
+      ...sourceVariables(source),
+      ...(readNamedLogin(source)?.password !== undefined && { RAFTKV_AUTH_FILE: undefined }),
       RAFTKV_CONFIG: undefined,
-      RAFTKV_URL: source.url,
-      RAFTKV_CREDENTIALS: source.credentials,
     },
   };
+}
+
+function sourceVariables({ url, credentials }: ApplicationSource): NodeJS.ProcessEnv {
+  return { RAFTKV_URL: url, RAFTKV_CREDENTIALS: credentials };
 }
 
 function absolutePathVariables(): NodeJS.ProcessEnv {

@@ -2,12 +2,11 @@ import type { Socket } from 'node:net';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { openSocket } from '../../client/nodes/socket.ts';
-import type { Config } from '../../config/schema.ts';
+import type { Config, NodeConfig } from '../../config/schema.ts';
 import { describeServer } from './admin-client.ts';
 import { currentOf } from './credentials.ts';
 import { findProjectMismatch, type ReachedNode } from './local-cluster.ts';
 import { NOT_A_NODE, TOO_OLD, UPGRADE_REMEDY, WRONG_CLUSTER_REMEDY } from './node-failure.ts';
-import type { StatusTarget } from './node-status.ts';
 import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /** Verifies that a client port belongs to the configured cluster, by its name and by `local-cluster.ts`. */
@@ -17,8 +16,10 @@ const START_MS_MAX = 3_000;
 /** How long an unresponsive node may delay the start of a command once another node has been verified. */
 const STRAGGLER_WAIT_MS_MAX = 250;
 
+type ClientPort = Pick<NodeConfig, 'host' | 'clientPort'>;
+
 /** @throws RaftkvError WRONG_CLUSTER */
-export async function verifyNode(config: Config, node: StatusTarget, server: TextConnection): Promise<void> {
+export async function verifyNode(config: Config, node: ClientPort, server: TextConnection): Promise<void> {
   const stats = await readStats(server, 'stats raftkv');
   if (!stats.has('node_id')) throw wrongClusterError(config, node, NOT_A_NODE);
   const cluster = clusterNameIn(stats, hostAndPort(node.host, node.clientPort));
@@ -48,9 +49,11 @@ interface NameVerifier {
 
 /**
  * Without a configuration, every address must be a node, and report the same cluster name as the first that responds.
+ * @param namedCluster the value of RAFTKV_CLUSTER, which they must report instead
  */
-export function createNameVerifier(): NameVerifier {
-  let name: string | undefined;
+export function createNameVerifier(namedCluster?: string): NameVerifier {
+  let name = namedCluster;
+  const expectation = namedCluster === undefined ? 'another is in' : 'RAFTKV_CLUSTER is';
   return {
     name: () => name,
     async verify(server, endpoint) {
@@ -59,7 +62,7 @@ export function createNameVerifier(): NameVerifier {
       name ??= cluster;
       if (cluster !== undefined && cluster === name) return;
       const problem =
-        cluster === undefined ? NOT_A_NODE : `the server is in cluster ${cluster}, but another is in ${name}`;
+        cluster === undefined ? NOT_A_NODE : `the server is in cluster ${cluster}, but ${expectation} ${name}`;
       throw new RaftkvError('WRONG_CLUSTER', `${endpoint}: ${problem}`, 'List only the client ports of one cluster.');
     },
   };
@@ -76,7 +79,7 @@ export async function readClusterId(server: TextConnection): Promise<string> {
   return /^MN (\S+)$/.exec(await requestLine(server, 'mn notice'))?.[1] ?? '';
 }
 
-function wrongClusterError({ cluster }: Config, { host, clientPort }: StatusTarget, reason: string): RaftkvError {
+function wrongClusterError({ cluster }: Config, { host, clientPort }: ClientPort, reason: string): RaftkvError {
   return new RaftkvError(
     'WRONG_CLUSTER',
     `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${reason}`,

@@ -1,27 +1,15 @@
-import { existsSync } from 'node:fs';
 import { hostAndPort, isSameHost } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { shellQuote } from '../../base/shell.ts';
 import { parseAddress } from '../../client/arguments.ts';
-import { loadConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { TREE_VARIABLE } from '../processes/process-tree.ts';
-import { printWarning } from '../terminal/command.ts';
-import type { Invocation } from '../terminal/invocation.ts';
-import {
-  type ApplicationSource,
-  loadApplicationAccess,
-  readApplicationNodes,
-  readSourceVariables,
-} from './application-access.ts';
+import { type ApplicationSource, loadApplicationAccess, readApplicationNodes } from './application-access.ts';
 import { loadNodeAccess } from './client-access.ts';
 import { readClusterId } from './cluster-check.ts';
 import { mistakeOf } from './node-failure.ts';
 import { connectServer, readStats, type ServerAccess } from './text-connection.ts';
 
-/**
- * Stops a command whose environment names one cluster, and whose working directory has the configuration of another.
- */
+/** Stops a command whose variables name one cluster, and whose configuration names another. */
 
 /** How long the nodes of each side may take to identify themselves. */
 const IDENTIFY_MS_MAX = 3_000;
@@ -33,20 +21,11 @@ interface Identity {
 }
 
 /**
- * Call this before using the configuration in `file`.
+ * @param file the path of `config`, as the user gave it
  * @throws RaftkvError WRONG_CLUSTER; the error of a side that cannot be identified, such as PEER_UNREACHABLE
  */
-export async function requireOneCluster(file: string, invocation: Invocation): Promise<void> {
-  const source = invocation.hasConfigOption ? null : readSourceVariables();
-  if (source === null || !existsSync(file)) return;
+export async function requireOneCluster(source: ApplicationSource, config: Config, file: string): Promise<void> {
   const variable = source.url === undefined ? 'RAFTKV_CREDENTIALS' : 'RAFTKV_URL';
-  if (invocation.config !== undefined) {
-    // `lock` and `follow` pass their choice on in RAFTKV_CONFIG.
-    if (process.env[TREE_VARIABLE] === undefined)
-      printWarning(`environment: ${variable} has no effect, because RAFTKV_CONFIG is set`);
-    return;
-  }
-  const { config } = loadConfig({ file, environment: process.env });
   const configured = config.nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort));
   const inFile = `${file} names cluster ${config.cluster} at ${configured.join(', ')}`;
   const remedy = `Pass --config ${shellQuote(file)} or unset ${variable} to use the file. To use the other cluster, pass its --config, --url or --credentials.`;

@@ -6,7 +6,7 @@ import { formatCountWithNoun } from '../../base/format.ts';
 import { parseCertificates, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
 import { withTlsFileError } from '../../config/tls-files.ts';
-import { loadClientConfig } from '../admin/client-config.ts';
+import { loadLocalConfig } from '../admin/client-config.ts';
 import { issueKeyPair, type KeyPair } from '../certificates/certificate-authority.ts';
 import {
   CA_LIFETIME_FACTOR,
@@ -51,7 +51,7 @@ export interface CertsOptions {
 
 /** @throws RaftkvError CERTIFICATES_EXIST, TLS_INVALID, or any error of `loadConfig` */
 export async function certsCommand(options: CertsOptions): Promise<void> {
-  const config = loadClientConfig(options.config);
+  const config = loadLocalConfig(options.config);
   const directory = resolve(options.out ?? 'certs');
   if (options.out === undefined) requireOwnDirectory(config, resolve(options.config), directory);
   if (options.missing) return issueMissing(config, directory, options);

@@ -37,7 +37,7 @@ export async function changesCommand(
   command: Command,
 ): Promise<void> {
   checkSelectors({ ...options, key });
-  const source = historyOptionsOf(options, command);
+  const source = await historyOptionsOf(options, command);
   // A blocked process could not handle SIGTERM, for which it removes its temporary files.
   writeOutputInBackground();
   exitWhenOutputCloses();

@@ -4,7 +4,7 @@ import { printable } from '../../base/printable.ts';
 import { readAuthFile } from '../../config/auth-file.ts';
 import { ANONYMOUS, readPermissionsFile } from '../../config/permissions-file.ts';
 import { Grants, NO_PERMISSIONS, type PrefixSet, type QuotaLimit } from '../../server/access/grants.ts';
-import { loadClientConfig } from '../admin/client-config.ts';
+import { loadLocalConfig } from '../admin/client-config.ts';
 import { EXIT_OK, jsonText, keyText, print, printError, UsageError } from '../terminal/output.ts';
 
 /** `raftkv permissions check`: validates `authFile` and `permissionsFile` as a node would, without contacting one. */
@@ -42,7 +42,7 @@ export async function permissionsCheckCommand(
   key: string | undefined,
   options: CheckOptions,
 ): Promise<number> {
-  const config = loadClientConfig(options.config);
+  const config = loadLocalConfig(options.config);
   const { authFile, permissionsFile } = config;
   if (authFile === undefined || permissionsFile === undefined) {
     const message = `${options.config} has no permissionsFile, so every client that may connect may do everything`;

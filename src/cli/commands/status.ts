@@ -16,7 +16,7 @@ import {
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
-import { loadClientConfig } from '../admin/client-config.ts';
+import { type ConfigOptions, loadClientConfig } from '../admin/client-config.ts';
 import { waitUntilReady } from '../admin/cluster-ready.ts';
 import { discoverMembers, memberIdsOf, mergeReports, newestStatus } from '../admin/members.ts';
 import {
@@ -40,8 +40,7 @@ import { EXIT_FAILURE, EXIT_OK, jsonText, print } from '../terminal/output.ts';
  *   GET /status from every node ─▶ pick the cluster id, membership and leader ─▶ health problems ─▶ table or JSON
  */
 
-export interface StatusOptions {
-  readonly config: string;
+export interface StatusOptions extends ConfigOptions {
   readonly json: boolean;
   /** Fail on any health problem, even if the cluster is serving. */
   readonly strict: boolean;
@@ -76,8 +75,8 @@ interface ClusterOverview {
 }
 
 /** Returns the exit code. */
-export async function statusCommand({ config: file, json, strict, wait }: StatusOptions): Promise<number> {
-  const config = loadClientConfig(file);
+export async function statusCommand({ json, strict, wait, ...options }: StatusOptions): Promise<number> {
+  const config = await loadClientConfig(options);
   const access = await loadOperatorAccess(config);
   const collect = () => collectOverview(config, access);
   const { overview, isOk } =

@@ -10,7 +10,7 @@ import { shellQuote } from '../../base/shell.ts';
 import type { Config } from '../../config/schema.ts';
 import type { History } from '../../replay/history.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
-import { loadClientConfig } from '../admin/client-config.ts';
+import { loadClientConfig, loadLocalConfig } from '../admin/client-config.ts';
 import type { Command } from '../terminal/command.ts';
 import { printError, UsageError } from '../terminal/output.ts';
 
@@ -38,17 +38,19 @@ const MISSING_ARCHIVE_REMEDY =
 export const PRUNED_ATTEMPTS_MAX = 3;
 
 /** Turns a command's options into those of `openHistory`. */
-export function historyOptionsOf(options: ArchiveOptions, command: Command) {
-  return { config: loadOptionalConfig(options, command), archive: options.archive, offline: options.offline };
+export async function historyOptionsOf(options: ArchiveOptions, command: Command) {
+  return { config: await loadOptionalConfig(options, command), archive: options.archive, offline: options.offline };
 }
 
 /**
  * Loads the configuration. With `--archive`, the default file may be missing, so that an archive can be examined on a
  * machine that has nothing else.
  */
-export function loadOptionalConfig({ config, archive }: ArchiveOptions, command: Command): Config | null {
+export async function loadOptionalConfig(options: ArchiveOptions, command: Command): Promise<Config | null> {
+  const { config, archive, offline } = options;
   const isDefault = command.getOptionValueSource('config') === 'default';
-  return archive !== undefined && isDefault && !existsSync(config) ? null : loadClientConfig(config);
+  if (archive !== undefined && isDefault && !existsSync(config)) return null;
+  return archive !== undefined && offline ? loadLocalConfig(config) : loadClientConfig(options);
 }
 
 /** Returns the directory from `--archive` or the configuration. @throws UsageError if neither names one */

@@ -53,6 +53,15 @@ it.each([
   expect(await machine.run(script)).toEqual([0, 'x']);
 });
 
+it("uses a URL's login with the certificates of a configuration, also in the command of `lock`", async () => {
+  const script = `unset RAFTKV_TLS_CA RAFTKV_TLS_CLIENT_CERT RAFTKV_TLS_CLIENT_KEY; export RAFTKV_CONFIG=${cluster.operatorFile};`;
+  expect(await machine.run(`${script} raftkv lock lock:b -- sh -c 'cd /; raftkv cli get a'`)).toEqual([0, 'x']);
+  expect(await machine.run(`${script} RAFTKV_PASSWORD=wrong raftkv cli get a`)).toEqual([
+    65,
+    expect.stringContaining('ACCESS_REFUSED'),
+  ]);
+});
+
 it('never prints the password of a URL', async () => {
   const urls = cluster.addresses.map((address) => `--url raftkvs://${USER}:${PASSWORD}@${address}`);
   expect(await machine.run(`raftkv bench ${urls.join(' ')}`)).toEqual([2, expect.not.stringContaining(PASSWORD)]);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { closedPort } from '../../support/closed-port.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
+import { passwordOf } from '../../support/users.ts';
 import { serveScript } from '../commands/copy/scripted-server.ts';
 import { configFor, serveCluster } from '../served-cluster.ts';
 
@@ -83,7 +84,7 @@ describe('if RAFTKV_URL and cluster.json name different clusters', () => {
 });
 
 describe('if RAFTKV_URL and cluster.json name the same cluster', () => {
-  it.each(['127.0.0.1', 'localhost', 'app@localhost'])('a shared address settles it: %s', async (host) => {
+  it.each(['127.0.0.1', 'localhost', 'app:secret@localhost'])('a shared address settles it: %s', async (host) => {
     const { port } = await serveLocalCluster();
     vi.stubEnv('RAFTKV_URL', `raftkv://${host}:${port}`);
     expect(await run('cli set a 1')).toEqual({ code: 0, stdout: 'stored\n', stderr: '' });
@@ -91,8 +92,21 @@ describe('if RAFTKV_URL and cluster.json name the same cluster', () => {
 
   it('the cluster id settles it for another address, such as that of a load balancer', async () => {
     const { send } = await serveLocalCluster();
-    await serveInEnvironment('shop', (await send('mn notice')).slice('MN '.length).trim());
+    const address = await serveInEnvironment('shop', (await send('mn notice')).slice('MN '.length).trim());
+    vi.stubEnv('RAFTKV_URL', `raftkv://${address}`);
     expect(await run('cli set a 1')).toEqual({ code: 0, stdout: 'stored\n', stderr: '' });
+  });
+
+  it("a command has the rights of the URL's login, and not those of the file's", async () => {
+    const { withUsers } = await serveCluster();
+    const port = await withUsers({ ops: { write: [''] }, app: { write: ['app:'] } });
+    copyFileSync(configFor([port], 'ops'), 'cluster.json');
+    vi.stubEnv('RAFTKV_URL', `raftkv://app@127.0.0.1:${port}`);
+    vi.stubEnv('RAFTKV_PASSWORD', passwordOf('app'));
+    expect(await run('cli set app:1 x')).toEqual({ code: 0, stdout: 'stored\n', stderr: '' });
+    expect((await run('cli set other:1 x')).code).toBe(65);
+    vi.stubEnv('RAFTKV_PASSWORD', 'wrong');
+    expect((await run('cli set app:1 x')).code).toBe(65);
   });
 });
 

@@ -42,7 +42,7 @@ const POLL_MS = 100;
 
 /** @throws RaftkvError FILE_MISSING, WRONG_CLUSTER, FORMAT_UNSUPPORTED; UsageError */
 export async function archiveStatusCommand(options: StatusOptions, command: Command) {
-  const config = loadOptionalConfig(options, command);
+  const config = await loadOptionalConfig(options, command);
   const directory = requireArchiveDirectory(config, options.archive);
   const cluster = config && (await surveyCluster(config, MONITORING_LEADER_WAIT_MS));
   const survey = cluster?.survey ?? NO_SURVEY;

@@ -38,7 +38,7 @@ type Comparison =
 
 /** @throws RaftkvError FILE_MISSING, WRONG_CLUSTER, FORMAT_UNSUPPORTED, HISTORY_UNAVAILABLE; UsageError */
 export async function archiveVerifyCommand(options: ArchiveOptions & { readonly json: boolean }, command: Command) {
-  const config = loadOptionalConfig(options, command);
+  const config = await loadOptionalConfig(options, command);
   const directory = requireArchiveDirectory(config, options.archive);
   const cluster = config === null || options.offline ? null : await surveyCluster(config);
   const { current, folders } = await chooseFolder(directory, config?.cluster, cluster?.survey.clusterId ?? '');

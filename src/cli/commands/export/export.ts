@@ -82,7 +82,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
 async function readSource(options: ExportOptions, command: Command, sink: ItemSink): Promise<string> {
   const { backup, at, archive } = options;
   if (backup !== undefined) return readBackupFile(backup, sink);
-  if (at !== undefined) return readPastMoment(historyOptionsOf(options, command), at, sink);
+  if (at !== undefined) return readPastMoment(await historyOptionsOf(options, command), at, sink);
   if (archive !== undefined) throw new UsageError('--archive needs --at, with a time or `latest`');
   if (options.offline) throw new UsageError('--offline needs --at, with a time or `latest`');
   const target = await loadClientTarget(options);

@@ -1,14 +1,13 @@
 import type { ClientsBody, SlowLogBody } from '../../../server/admin/diagnostics.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { type ConfigOptions, loadClientConfig } from '../../admin/client-config.ts';
 import { queryNodes } from '../../admin/query-nodes.ts';
 import { jsonText, print } from '../../terminal/output.ts';
 import { describeClients, describeSlowLog, mergeClients, mergeSlowLogs } from './report.ts';
 
 /** `raftkv slowlog`: shows the slow requests and stalls of all nodes or, with `--clients`, their busiest clients. */
 
-export interface SlowlogOptions {
-  readonly config: string;
+export interface SlowlogOptions extends ConfigOptions {
   readonly node?: number;
   readonly clients: boolean;
   readonly limit: number;
@@ -17,7 +16,7 @@ export interface SlowlogOptions {
 
 /** @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED; UsageError */
 export async function slowlogCommand({ node, clients, limit, json, ...options }: SlowlogOptions): Promise<void> {
-  const config = loadClientConfig(options.config);
+  const config = await loadClientConfig(options);
   const scope = { config, access: await loadOperatorAccess(config), node };
   if (clients) {
     const report = mergeClients(await queryNodes<ClientsBody>(scope, { path: '/clients', field: 'clients' }));

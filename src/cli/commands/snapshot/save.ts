@@ -66,8 +66,8 @@ export async function snapshotSaveCommand(
       `${options.offline ? '--offline' : '--archive'} needs --at; for the newest state in the archive, use --at latest`,
     );
   if (!isStream) requireNewFile(file);
-  if (options.at !== undefined) return saveMoment(file, options.at, historyOptionsOf(options, command));
-  const config = loadClientConfig(options.config);
+  if (options.at !== undefined) return saveMoment(file, options.at, await historyOptionsOf(options, command));
+  const config = await loadClientConfig(options);
   const access = withSilenceWarnings(await loadOperatorAccess(config));
   const isNewestWanted = options.stale && options.node === undefined;
   const nodes = await (isNewestWanted ? findNewestNodes(config, access) : selectNodes(config, options.node));

@@ -1,6 +1,6 @@
 import type { ClusterView } from '../../../server/feed/types.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
-import { loadClientConfig } from '../../admin/client-config.ts';
+import { type ConfigOptions, loadClientConfig } from '../../admin/client-config.ts';
 import { type FeedEvent, subscribeToFeed } from '../../admin/feed-client.ts';
 import { allFailedError, type FailedNode } from '../../admin/node-failure.ts';
 import { canRedraw, widthOf } from '../../terminal/capabilities.ts';
@@ -14,14 +14,13 @@ import { openTerminal } from './terminal.ts';
  * `raftkv top`: a live view of the cluster, redrawn whenever a node sends an update. On a terminal it runs full screen
  * until `q` is pressed. With `--once`, redirected output or TERM=dumb, it prints one table after about a second.
  */
-export interface TopOptions {
-  readonly config: string;
+export interface TopOptions extends ConfigOptions {
   readonly once: boolean;
 }
 
 /** @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED */
-export async function topCommand({ config: file, once }: TopOptions): Promise<void> {
-  const config = loadClientConfig(file);
+export async function topCommand({ once, ...options }: TopOptions): Promise<void> {
+  const config = await loadClientConfig(options);
   const access = await loadOperatorAccess(config);
   const subscribe = (signal: AbortSignal) => subscribeToFeed(access, config.nodes, signal);
   const isInteractive = process.stdin.isTTY === true && canRedraw(process.stdout);

@@ -48,7 +48,7 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
     throw new UsageError('select the changes to undo with --change, --since, --user or --prefix; see `raftkv changes`');
   if (options.prefix === '') throw emptySelectorError('--prefix is empty, which matches every key');
   checkSelectors(options);
-  const config = loadClientConfig(options.config);
+  const config = await loadClientConfig(options);
   const nodes = await loadNodeAccess(config);
   const values = new TemporaryFile();
   try {

@@ -7,11 +7,12 @@ export type Script = (line: string, socket: Socket) => string;
 /**
  * Starts a scripted server for behavior that no installed server has. It runs until the test ends. Returns the port.
  */
-export async function serveScript(script: Script): Promise<number> {
+export async function serveScript(script: Script, onConnection?: (socket: Socket) => void): Promise<number> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
     socket.on('error', () => {});
+    onConnection?.(socket);
     let received = '';
     socket.setEncoding('latin1').on('data', (text: string) => {
       const lines = (received + text).split('\r\n');

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readLimits } from '../../../../src/cli/admin/bulk-write.ts';
 import { loadNodeAccess } from '../../../../src/cli/admin/client-access.ts';
-import { loadClientConfig } from '../../../../src/cli/admin/client-config.ts';
+import { loadLocalConfig } from '../../../../src/cli/admin/client-config.ts';
 import type { NodeReport } from '../../../../src/cli/admin/node-status.ts';
 import { measureSkew } from '../../../../src/cli/history/clocks.ts';
 import { MOVABLE_CLOCK_FLAGS } from '../../../cluster/bounded-work.ts';
@@ -24,7 +24,7 @@ async function startNode() {
   const moveClock = async (isAhead: boolean) => {
     process.kill(cluster.pid(1), 'SIGWINCH');
     await until('the clock to move', async () => {
-      const { nowMs } = await readLimits(await loadNodeAccess(loadClientConfig(config)));
+      const { nowMs } = await readLimits(await loadNodeAccess(loadLocalConfig(config)));
       return nowMs > Date.now() + HOUR_MS === isAhead || undefined;
     });
   };
