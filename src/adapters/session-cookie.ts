@@ -54,7 +54,7 @@ export function hasWholeLifetime(data: SessionData): boolean {
 
 /** express-session renews the cookie only when it responds, so a save at any other time has an outdated date. */
 export function withRenewedCookie(data: SessionData): SessionData {
-  const { originalMaxAge } = data.cookie;
+  const originalMaxAge = data.cookie?.originalMaxAge;
   if (!originalMaxAge) return data;
   const renewal = { expires: new Date(Date.now() + originalMaxAge), originalMaxAge };
   return { ...data, cookie: Object.assign(new session.Cookie(), data.cookie, renewal) };

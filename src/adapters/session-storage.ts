@@ -4,6 +4,9 @@
  * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
  * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
  * value is rewritten if the request changed the cookie itself, which express-session does not count as a change.
+ *
+ * A save never recreates a missing session, because a logout may have removed it. To outlast a slow request, a session
+ * that is near its end is therefore also renewed when the request starts.
  */
 import { isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
@@ -25,7 +28,7 @@ import {
   withRenewedCookie,
 } from './session-cookie.ts';
 import { createSessionQueue, type Stored } from './session-queue.ts';
-import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
+import { itemAsOfNow, LatestReads, RecentSessions, type SessionRead } from './session-reads.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
   /**
@@ -56,10 +59,13 @@ export interface SessionStoreOptions extends KeyspaceOptions {
 const DAY_SECONDS = 24 * 3600;
 const DELETION: Write = { value: null, options: {} };
 
+/** `endMs` is when the session ends, unless it is renewed. */
+type DatedRead = SessionRead & { endMs: number };
+
 /** A request's session object as it was loaded or last saved. */
 interface Origin {
   readonly cookie: CookieSettings;
-  readonly read?: (SessionRead & { readonly endMs: number }) | undefined;
+  readonly read?: DatedRead | undefined;
   /** The application has set `cookie.expires` or `maxAge` on this object. */
   readonly hasOwnDate: boolean;
 }
@@ -71,8 +77,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const expiresWithCookie = !disableTTL && typeof ttl === 'number';
   const { serializer = { parse: parsePadded, stringify: JSON.stringify } } = options;
   const origins = new WeakMap<object, Origin>();
-  /** The id under which a request has stored its new session. */
-  const createdIds = new WeakMap<object, string>();
+  /** What a request has last stored of its own session. */
+  const lastSaves = new WeakMap<object, Pick<DatedRead, 'id' | 'endMs'>>();
+  /** When the sessions that Fastify has loaded end. */
+  const fastifyEndsMs = new RecentSessions<number>();
   const latestReads = new LatestReads();
   const queue = createSessionQueue(items, latestReads, internalsOf(client) !== undefined);
 
@@ -130,6 +138,17 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     );
   };
 
+  const renewalOf = (data: SessionData, ms: number) =>
+    ttlOptions(expiresWithCookie && cookieMsLeft(data) !== null ? ms + RENEWAL_MARGIN_MS : ms);
+
+  /** Leaves a request at least half of its session's lifetime. A failure is left to its save to report. */
+  async function renewForRequest(data: SessionData, read: DatedRead): Promise<void> {
+    if (disableTouch || disableTTL || read.item === null) return;
+    const [startMs, ms] = [Date.now(), lifetimeMs(withRenewedCookie(data))];
+    if (read.endMs - startMs >= ms / 2) return;
+    if (await items.renew(read.id, read.item, renewalOf(data, ms))) read.endMs = startMs + ms;
+  }
+
   /**
    * Renews the session in `item`. Returns false if the caller must read the item again first: either it has changed,
    * or it is from an earlier read (`isCurrent` is false), and another request may have renewed it for longer since.
@@ -139,7 +158,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     const stored = await parse(item);
     const { cookie } = data;
     const ms = lifetimeMs({ ...stored, cookie });
-    const renewal = ttlOptions(expiresWithCookie && cookieMsLeft(data) !== null ? ms + RENEWAL_MARGIN_MS : ms);
+    const renewal = renewalOf(data, ms);
     const isExtension = ms > 0 && (renewal.ttlSeconds ?? Number.POSITIVE_INFINITY) >= (item.ttlSeconds ?? 0);
 
     // A cookie that differs from the stored one was either changed by this request, or is outdated because another
@@ -153,6 +172,12 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     return items.renew(id, item, renewal);
   }
 
+  /** What a request last knew of the stored session. Undefined for plain data, a new session, or a copy. */
+  const lastKnown = (id: string, data: SessionData) =>
+    data instanceof session.Session
+      ? [lastSaves.get(data), origins.get(data)?.read].find((known) => known?.id === id)
+      : undefined;
+
   async function* entries() {
     for await (const [id, item] of items.entries('')) {
       const data = await load(item);
@@ -162,9 +187,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
 
   return {
     /** express-session has wrapped `plain` in `data`. Its request keeps the read from now on. */
-    track<Data extends SessionData>(data: Data, plain: SessionData): Data {
+    track<Data extends SessionData>(data: Data, plain: SessionData, isReload: boolean): Data {
       const read = origins.get(plain)?.read;
       if (read !== undefined) latestReads.delete(read.id);
+      if (read !== undefined && !isReload && !isFromLoad(data)) renewForRequest(data, read).catch(() => {});
       return track(data, read);
     },
     destroy: async (id: string) => void (await queue.save(id, DELETION)),
@@ -173,27 +199,39 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     async get(id: string) {
       const read = await queue.afterSaves(id, () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
-      return data && read.item && track(data, Object.assign(read, { endMs: endMsOf(data, read.item) }));
+      if (!data || !read.item) return null;
+      const dated = Object.assign(read, { endMs: endMsOf(data, read.item) });
+      // Fastify makes no other call at the start of a request.
+      if (generationOf(data) !== undefined) {
+        await renewForRequest(data, dated).catch(() => {});
+        fastifyEndsMs.set(id, dated.endMs);
+      }
+      return track(data, dated);
     },
     async set(id: string, data: SessionData) {
       const origin = origins.get(data);
       const read = origin?.read;
-      const isLoaded = read?.id === id && data instanceof session.Session;
+      const isLive = data instanceof session.Session;
+      const isLoaded = isLive && read?.id === id;
       const hasOwnDate = origin && (origin.hasOwnDate || !isSameMaxAge(origin.cookie, cookieSettingsOf(data)));
-      const isRenewal = isLoaded && !hasOwnDate && (lifetimeMs(data) <= 0 || !isFromLoad(data));
+      const isRenewal = isLive && !hasOwnDate && (lifetimeMs(data) <= 0 || (isLoaded && !isFromLoad(data)));
       const write = writeOf(isRenewal ? withRenewedCookie(data) : data);
+      const known = lastKnown(id, data);
+      const endMs = Date.now() + (write.options.ttlSeconds ?? Number.POSITIVE_INFINITY) * 1000;
       track(data, read && { ...read, item: null }, hasOwnDate);
       if (write === DELETION) return void (await queue.save(id, write));
       // A session that has gone missing must not return. Even if it was due to expire, a logout may have come first.
-      if (isLoaded || createdIds.get(data) === id)
-        return void (await queue.save(id, async (stored) => stored && write, isLoaded ? read.item : null));
-      await queue.save(id, write);
-      if (data instanceof session.Session && data.id === id) createdIds.set(data, id);
+      const change = known ? async (stored: Stored | null) => stored && write : write;
+      const isSaved = await queue.save(id, change, isLoaded ? read.item : null);
+      if (known && !isSaved) return checkNotExpired(known.endMs);
+      if (isLoaded || (isLive && data.id === id)) lastSaves.set(data, { id, endMs });
     },
     async compareAndSet(id: string, generation: string, data: SessionData) {
       const ms = lifetimeMs(data);
       const write = writeOf(data, ms);
       await queue.save(id, async (stored) => {
+        // Fastify ignores `ENOENT`, which is right only after a logout, or if the request has changed nothing.
+        if (!stored && Reflect.get(data, 'isModified')?.call(data)) checkNotExpired(fastifyEndsMs.get(id) ?? 0);
         if (!stored || (generationOf(await parse(stored)) ?? id) !== generation) throw sessionGoneError();
         const read = latestReads.get(id);
         const item = touchAfter > 0 && read?.item === stored && itemAsOfNow(read);
@@ -214,6 +252,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
         const item = await items.get(id);
         // No retry is needed: a write that gets in first sets a fresh TTL itself.
         if (item !== null) await renew(id, data, item, true);
+        else if (isChanged && lifetimeMs(data) > 0)
+          checkNotExpired(lastKnown(id, data)?.endMs ?? Number.POSITIVE_INFINITY);
       });
     },
     async all() {
@@ -238,6 +278,20 @@ function isFromLoad(data: SessionData): boolean {
 /** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */
 function generationOf(data: SessionData): unknown {
   return Reflect.get(data, '__fastifySessionMetadata')?.generation;
+}
+
+/**
+ * For a change to a session that is missing. If that was before `endMs`, it has been destroyed, which is no error.
+ * @throws RaftkvError REQUEST_REFUSED
+ */
+function checkNotExpired(endMs: number): void {
+  if (Date.now() < endMs - TTL_ROUNDING_MS) return;
+  const remedy = 'Treat the visitor as logged out. Make sessions last at least twice as long as the slowest request.';
+  throw new RaftkvError(
+    'REQUEST_REFUSED',
+    'the session was not saved, because it has expired or was destroyed meanwhile',
+    remedy,
+  );
 }
 
 /** Not a RaftkvError, because `@fastify/session` prescribes the code. */

@@ -77,7 +77,9 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
 
   class RaftkvStore extends session.Store {
     override createSession(...args: Parameters<session.Store['createSession']>) {
-      return sessions.track(super.createSession(...args), args[1]);
+      // `reload` passes a request that has its session already.
+      const isReload = args[0].session !== undefined;
+      return sessions.track(super.createSession(...args), args[1], isReload);
     }
     get(id: string, callback?: Callback<SessionData | null>) {
       return withCallback(() => sessions.get(id), callback);

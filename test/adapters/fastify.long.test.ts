@@ -2,8 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type SessionStoreOptions, sessionStore } from '../../src/adapters/session.ts';
+import { systemClock } from '../../src/base/clock.ts';
 import { connect } from '../../src/client/main.ts';
 import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -46,9 +47,9 @@ async function logIn(options: SessionStoreOptions = {}, replica = new FakeReplic
     result: await handlers[params.index]?.(session),
   }));
   const cookies = { sessionId: (await app.inject('/0')).cookies[0].value };
-  return async (handler: (session: Session) => unknown): Promise<unknown> => {
+  return async (handler: (session: Session) => unknown, status = 200): Promise<unknown> => {
     const response = await app.inject({ url: `/${handlers.push(handler) - 1}`, cookies });
-    expect(response.statusCode).toBe(200);
+    expect(response.statusCode).toBe(status);
     return response.json().result;
   };
 }
@@ -59,6 +60,19 @@ it('keeps a Fastify session through concurrent requests', async () => {
   expect(new Set(users)).toEqual(new Set(['ada']));
   await request((session) => Object.assign(session, { user: 'grace' }));
   expect(await request(({ user }) => user)).toBe('grace');
+});
+
+it.each([
+  { user: 'grace', status: 500 },
+  { user: 'ada', status: 200 },
+])('responds with $status if a session expires during a request that sets its user to $user', async (expected) => {
+  const [replica, { now }] = [new FakeReplica({ clock: { ...systemClock, wallMs: () => Date.now() } }), Date];
+  const request = await logIn({}, replica);
+  await request(async (session) => {
+    vi.spyOn(Date, 'now').mockImplementation(() => now() + 700_000);
+    session.user = expected.user;
+  }, expected.status);
+  expect(await request(({ user }) => user)).toBeUndefined();
 });
 
 describe.each([{}, { touchAfter: 300 }])('with %j', (options) => {
@@ -88,6 +102,7 @@ describe.each([{}, { touchAfter: 300 }])('with %j', (options) => {
 
 describeSessionRules({
   savesEveryRequest: true,
+  codeAfterLogout: 'ENOENT',
   async serve(store, cookie, handlers) {
     const load = createRequire(join(folder, 'package.json'));
     const app = load('fastify')({ forceCloseConnections: true });

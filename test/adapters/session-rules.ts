@@ -22,6 +22,8 @@ export type Handler = (session: Session) => unknown;
 
 interface Framework {
   readonly savesEveryRequest: boolean;
+  /** How a save fails if its session has been destroyed. */
+  readonly codeAfterLogout?: string;
   /** Responds to `/<index>` with the result of that handler, and renews the cookie on every request. */
   serve(store: SessionStore, cookie: { maxAge?: number }, handlers: readonly Handler[]): Promise<Server>;
 }
@@ -86,7 +88,7 @@ async function logIn(framework: Framework, { maxAge, isWrapped, ...options }: Se
     // The node learns the time from a write.
     await client.touch('tick');
   };
-  return { start, advance, request: (handler: Handler) => start(handler).then(text) };
+  return { store, start, advance, request: (handler: Handler) => start(handler).then(text) };
 }
 
 const save = (session: Session) => promisify(session.save).call(session);
@@ -102,6 +104,37 @@ const saveView: Handler = async (session) => {
 };
 
 export function describeSessionRules(framework: Framework): void {
+  describe.each<Setup>([{ maxAge: 60_000 }, { ttl: 60 }, { ttl: () => 60 }, { maxAge: 60_000, touchAfter: 10 }])(
+    'a slow request with %o',
+    (setup) => {
+      it('keeps its change although it outlasts the time that the session had left', async () => {
+        const { advance, request } = await logIn(framework, setup);
+        await advance(50_000);
+        await request(async (session) => {
+          // Waits for the writes that the request has started.
+          await advance(0);
+          await advance(20_000);
+          session.user = 'grace';
+        });
+        expect(await request(view)).toBe('grace');
+      });
+
+      it.each(['has expired', 'was destroyed'])('does not save a session that %s', async (event) => {
+        const { store, advance, request } = await logIn(framework, setup);
+        let code: unknown;
+        await request(async (session) => {
+          await (event === 'has expired' ? advance(70_000) : store.clear());
+          session.user = 'grace';
+          code = await save(session).catch((error) => error.code);
+        });
+        expect({ code, user: await request(view) }).toEqual({
+          code: event === 'has expired' ? 'REQUEST_REFUSED' : framework.codeAfterLogout,
+          user: 'undefined',
+        });
+      });
+    },
+  );
+
   describe.each(SETUPS)('a session with %s', (_, setup) => {
     it('shows every change on the next page', async () => {
       const { start, request } = await logIn(framework, setup);

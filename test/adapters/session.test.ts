@@ -81,6 +81,7 @@ it('replaces the TTL on touch, even for a numeric or very long id', async () => 
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
+const EXPIRED = { code: 'REQUEST_REFUSED' };
 
 /** A store whose wall clock, shared by the node and the application, moves only with `advance`. */
 async function newClockedStore(options: SessionStoreOptions = {}) {
@@ -124,12 +125,18 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
     Object.assign(request.session, request.query);
     slow.finish = () => response.end();
   });
+  app.get('/slow-max-age', (request, response) => {
+    request.session.cookie.maxAge = DAY_MS;
+    slow.finish = () => response.end();
+  });
   app.get('/stream', (request, response) => {
     Object.assign(request.session, request.query);
     response.write('first event');
     slow.finish = () => response.end();
   });
   app.get('/', (request, response) => void response.end(Reflect.get(request.session, 'user') ?? 'nobody'));
+  const errors: unknown[] = [];
+  app.use(((error, _request, _response, _next) => void errors.push(error)) as express.ErrorRequestHandler);
   const server = app.listen(0, '127.0.0.1');
   await once(server, 'listening');
   onTestFinished(() => void server.close().closeAllConnections());
@@ -148,16 +155,38 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
       return response;
     };
   };
-  return { ...clocked, request, startSlowRequest };
+  return { ...clocked, errors, request, startSlowRequest };
 }
 
 describe.each([{}, { touchAfter: 10 }])('a slow request that changes a session, with %j', (options) => {
   it.each(['/logout', '/max-age/0'])('does not bring it back after %s', async (path) => {
-    const { request, startSlowRequest } = await newApp(MINUTE_MS, options);
+    const { errors, request, startSlowRequest } = await newApp(MINUTE_MS, options);
     const finishSlowRequest = await startSlowRequest('cart=tea');
     await request(path);
     await finishSlowRequest();
-    expect(await request()).toBe('nobody');
+    expect({ user: await request(), errors }).toEqual({ user: 'nobody', errors: [] });
+  });
+
+  it('is saved although it outlasts the time that the session had left', async () => {
+    const { advance, ttlOf, errors, request, startSlowRequest } = await newApp(30 * MINUTE_MS, options);
+    advance(25 * MINUTE_MS);
+    const finishSlowRequest = await startSlowRequest('user=grace');
+    // Waits for the writes that the request has started.
+    await ttlOf('id');
+    advance(10 * MINUTE_MS);
+    await finishSlowRequest();
+    expect({ user: await request(), errors }).toEqual({ user: 'grace', errors: [] });
+  });
+
+  it.each([
+    ['user=grace', '/slow'],
+    ['', '/slow-max-age'],
+  ])('fails if it outlasts the whole lifetime, with "%s" in %s', async (changes, path) => {
+    const { advance, errors, request, startSlowRequest } = await newApp(MINUTE_MS, options);
+    const finishSlowRequest = await startSlowRequest(changes, path);
+    advance(2 * MINUTE_MS);
+    await finishSlowRequest();
+    expect({ user: await request(), errors }).toMatchObject({ user: 'nobody', errors: [EXPIRED] });
   });
 
   it('is saved with a single write', async () => {
@@ -235,8 +264,45 @@ it('does not bring back a session that a long-lived connection keeps saving afte
   const loaded = await new Promise<SessionData>((resolve) => store.load('id', (_, data) => data && resolve(data)));
   await store.destroy('id');
   advance(MINUTE_MS);
-  for (let save = 0; save < 2; save++) await store.set('id', loaded);
+  for (let save = 0; save < 2; save++) await expect(store.set('id', loaded)).rejects.toMatchObject(EXPIRED);
   expect(await store.get('id')).toBeNull();
+});
+
+it('stores a new session that is first saved after its lifetime, and fails a later save after its expiry', async () => {
+  const { store, advance } = await newClockedStore();
+  const created = store.createSession({ sessionID: 'id' } as express.Request, dataOf(MINUTE_MS, { user: 'ada' }));
+  advance(2 * MINUTE_MS);
+  await store.set('id', created);
+  expect(await store.get('id')).toMatchObject({ user: 'ada' });
+  advance(2 * MINUTE_MS);
+  await expect(store.set('id', created)).rejects.toMatchObject(EXPIRED);
+});
+
+describe('the start of a request', () => {
+  it.each([
+    { options: {}, idleMs: 29_000, ttl: 31 },
+    { options: {}, idleMs: 31_000, ttl: 61 },
+    { options: { ttl: () => 100 }, idleMs: 51_000, ttl: 100 },
+    { options: { disableTouch: true }, idleMs: 31_000, ttl: 29 },
+  ])('leaves a TTL of $ttl after $idleMs ms with $options', async ({ options, idleMs, ttl }) => {
+    const { advance, ttlOf, startSlowRequest } = await newApp(MINUTE_MS, options);
+    advance(idleMs);
+    const finishSlowRequest = await startSlowRequest();
+    expect(await ttlOf('id')).toBe(ttl);
+    await finishSlowRequest();
+  });
+
+  it('is not implied by get, load or reload, so polling a session does not keep it alive', async () => {
+    const { store, advance, ttlOf } = await newClockedStore();
+    await store.set('id', dataOf(MINUTE_MS));
+    const request = { sessionID: 'id', sessionStore: store, headers: {} } as unknown as express.Request;
+    const live = store.createSession(request, (await store.get('id')) as SessionData);
+    advance(40_000);
+    await store.get('id');
+    await promisify(store.load).call(store, 'id');
+    await promisify(live.reload).call(live);
+    expect(await ttlOf('id')).toBe(20);
+  });
 });
 
 describe('renewing a session', () => {

@@ -106,7 +106,7 @@ export const sessionScripts: Scripts = {
     await s.sleep(450);
     s.equal('the step', await stepIn(store), 0);
     await store.destroy(ID);
-    await store.set(ID, data);
+    await outcomeOf(store.set(ID, data));
     s.equal('a session that was saved with an expired cookie after its logout', await store.get(ID), null);
   },
 
@@ -220,7 +220,7 @@ export const sessionScripts: Scripts = {
     const store = sessionStore(s.client, { touchAfter: 10 });
     await store.set(ID, newSession(1_000));
     const { save } = await beginRequest(store);
-    await s.sleep(1_100).then(save);
+    await s.ends('a save after the expiry', s.sleep(1_100).then(save), 'REQUEST_REFUSED');
     s.equal('a session that expired during its request', await stepIn(store), undefined);
   },
 

@@ -144,12 +144,13 @@ export function sessions(stage: Stage): Workload {
     const { id } = visit;
     const request = { sessionID: id } as Parameters<SessionStore['createSession']>[0];
     const data = Object.assign(store.createSession(request, loaded), { cart: 1 });
-    const saving = app.sleep(app.random.between(0, 10)).then(() => app.call(`set ${id}`, () => store.set(id, data)));
+    const isExcused = () => app.nowMs > visit.aliveUntilMs - NEAR_EXPIRY_MS;
+    const save = () => app.call(`set ${id}`, () => store.set(id, data), { isExcused });
+    const saving = app.sleep(app.random.between(0, 10)).then(save);
     await app.sleep(app.random.between(0, 10));
     const { status } = await app.call(`destroy ${id}`, () => store.destroy(id));
     await saving;
-    // A session that may have expired during the request is saved again.
-    if (status !== 'done' || app.nowMs > visit.aliveUntilMs - NEAR_EXPIRY_MS) return;
+    if (status !== 'done') return;
     visit.loggedOutMs = app.nowMs - 1;
     await load(app, store, visit);
   }
