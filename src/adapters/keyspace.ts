@@ -3,7 +3,8 @@
  *
  * A key is the prefix followed by the name, with spaces, line breaks and `%` percent-encoded, so other clients can find
  * the item. If that is too long, the key is truncated and ends with a digest of the name. The full name is then stored
- * in front of the value, and the item's flags hold its length in bytes. Stored data depends on this format.
+ * in front of the value, and the item's flags hold its length in bytes, instead of the caller's flags. Stored data
+ * depends on this format.
  */
 import { pause, withAnySignal } from '../base/abort.ts';
 import { systemClock } from '../base/clock.ts';
@@ -24,11 +25,16 @@ export interface KeyspaceOptions {
 /** A null value deletes the item. */
 export type Write = { readonly value: string | null; readonly options: WriteOptions };
 
+type NamedItem = { readonly name: string; readonly item: Item };
+export type ItemFilter = (name: string, item: Item) => boolean;
+
 /** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
 export interface Keyspace {
   /** What all keys start with in the cluster, including the client's `keyPrefix`. */
   readonly fullPrefix: string;
   keyOf(name: string): string;
+  /** Whether the name is too long for a key, so that its item cannot keep the caller's flags. */
+  isOverlong(name: string): boolean;
   get(name: string): Promise<Item | null>;
   set(name: string, value: string | Uint8Array, options: WriteOptions): Promise<void>;
   /** Atomically changes an existing item, unless `change` returns null. Returns false if the item is missing. */
@@ -38,11 +44,11 @@ export interface Keyspace {
   /** Like `renew`, but also replaces the value. */
   replace(name: string, item: Item, value: string, options: WriteOptions): Promise<boolean>;
   delete(name: string): Promise<boolean>;
-  entries(namePrefix: string): AsyncGenerator<readonly [name: string, item: Item]>;
+  entries(namePrefix: string, filter?: ItemFilter): AsyncGenerator<NamedItem>;
   /** Lists names without transferring values, except for names that are too long for a key. */
   names(namePrefix: string): Promise<string[]>;
-  /** Deletes the items whose names start with `namePrefix` and pass `filter`, if one is given. */
-  clear(namePrefix: string, filter?: (name: string) => boolean): Promise<void>;
+  /** Deletes the items whose names start with `namePrefix` and pass `filter`. With one, it reads every value. */
+  clear(namePrefix: string, filter?: ItemFilter): Promise<void>;
   /** Reports the changes made after the returned promise resolves, until `signal` is aborted. */
   follow(onChange: (name: string, isRemoved: boolean) => void, signal: AbortSignal): Promise<void>;
 }
@@ -69,9 +75,17 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     }
   }
 
+  async function* entries(namePrefix: string, filter?: ItemFilter) {
+    for await (const [key, stored] of listEntries(client, keyPrefixOf(namePrefix).head)) {
+      const [name, item] = decode(key, stored);
+      if (name.startsWith(namePrefix) && (filter?.(name, item) ?? true)) yield { key, name, item };
+    }
+  }
+
   return {
     fullPrefix,
     keyOf,
+    isOverlong: (name) => nameInKey(keyOf(name)) === null,
     async get(name) {
       const key = keyOf(name);
       const item = await client.getItem(key);
@@ -98,12 +112,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       return client.cas(key, encoded, item.unique, encodedOptions);
     },
     delete: async (name) => client.delete(keyOf(name)),
-    async *entries(namePrefix) {
-      for await (const [key, item] of listEntries(client, keyPrefixOf(namePrefix).head)) {
-        const entry = decode(key, item);
-        if (entry[0].startsWith(namePrefix)) yield entry;
-      }
-    },
+    entries,
     async names(namePrefix) {
       const names: string[] = [];
       for await (const { name } of keysAndNames(namePrefix)) names.push(name);
@@ -111,14 +120,13 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     },
     async clear(namePrefix, filter) {
       const { head, isTruncated } = keyPrefixOf(namePrefix);
-      if (filter === undefined && !isTruncated) return void (await client.deleteAll(head));
+      // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
+      if (filter === undefined && !isTruncated && !head.endsWith('*')) return void (await client.deleteAll(head));
       await runMultiStep(async (track) => {
         const batch: string[] = [];
         const flush = () => Promise.all(batch.splice(0).map((key) => track(client.delete(key))));
-        for await (const { key, name } of keysAndNames(namePrefix)) {
-          if (filter?.(name) ?? true) batch.push(key);
-          if (batch.length === DELETE_BATCH_KEYS) await flush();
-        }
+        for await (const { key } of filter ? entries(namePrefix, filter) : keysAndNames(namePrefix))
+          if (batch.push(key) === DELETE_BATCH_KEYS) await flush();
         await flush();
       });
     },

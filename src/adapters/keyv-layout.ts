@@ -6,13 +6,16 @@
  *   42            either version without a namespace
  *   %/users::42   Keyv 5 with `useKeyPrefix: false`, which leaves the namespace to the store
  */
-import type { Client, Item } from '../client/main.ts';
+import type { Client, WriteOptions } from '../client/main.ts';
 import { allWrites, runMultiStep } from '../client/multi-step.ts';
-import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
-import type { KeyvUsage } from './keyv-usage.ts';
+import { openKeyspace, toName } from './keyspace.ts';
+import { type KeyvItems, openKeyvItems } from './keyv-items.ts';
 
-export interface NamespaceLayout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
-  entries(namespace: string | undefined): AsyncGenerator<readonly [key: string, item: Item]>;
+export interface NamespaceLayout {
+  get(key: string): Promise<string | undefined>;
+  set(key: string, value: string, options: WriteOptions): Promise<void>;
+  delete(key: string): Promise<boolean>;
+  entries(namespace?: string): AsyncGenerator<[key: string, value: string]>;
   clear(): Promise<void>;
 }
 
@@ -26,27 +29,20 @@ export interface LayoutOptions {
 
 /** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
 const STORE_MANAGED = '%/';
+const KEYV_6_SEPARATOR = '::';
 
-/**
- * Keeps all items in `namespace`, under the names that Keyv 6 would give them. Lists and clears those that pass
- * `filter`.
- */
-export function fixedLayout(
-  items: Keyspace,
-  namespace: string,
-  separator: string,
-  filter?: (name: string) => boolean,
-): NamespaceLayout {
-  const namePrefix = namespace + separator;
+/** Keeps all items in the namespace that `namePrefix` names, under the names that Keyv 6 would give them. */
+export function fixedLayout(items: KeyvItems, namePrefix: string): NamespaceLayout {
+  const owned = items.ownedBy(namePrefix);
+  const prefixLength = namePrefix.length;
   return {
-    get: async (key) => items.get(namePrefix + toName(key)),
-    set: async (key, value, options) => items.set(namePrefix + toName(key), value, options),
+    get: async (key) => (await items.get(namePrefix + toName(key)))?.value,
+    set: async (key, value, options) => items.set(namePrefix + toName(key), { value, prefixLength }, options),
     delete: async (key) => items.delete(namePrefix + toName(key)),
     async *entries() {
-      for await (const [name, item] of items.entries(namePrefix))
-        if (filter?.(name) ?? true) yield [name.slice(namePrefix.length), item];
+      for await (const [name, value] of owned.entries()) yield [name.slice(prefixLength), value];
     },
-    clear: async () => items.clear(namePrefix, filter),
+    clear: owned.clear,
   };
 }
 
@@ -54,64 +50,56 @@ export function fixedLayout(
  * Stores keys as Keyv passes them, unless Keyv has a namespace and did not add it. Version 0.2.0 stored those keys
  * without the namespace. Such an item stays readable until its key is written or deleted; `clear` leaves it, because it
  * may belong to any namespace.
+ * @param namespace the one that Keyv 5 has assigned, which may be empty. Keyv 6 assigns none
  * @throws RaftkvError REQUEST_INVALID
  */
-export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: KeyvUsage): NamespaceLayout {
+export function layoutFromKeyv(client: Client, options: LayoutOptions, namespace?: string): NamespaceLayout {
   const { prefix, separator, noNamespaceAffectsAll } = options;
-  const items = openKeyspace(client, prefix);
-  const managed = openKeyspace(client, prefix, STORE_MANAGED);
-  const managedLayout = (namespace: string) => fixedLayout(managed, namespace, separator);
-  const filteredLayout = async (namespace: string) =>
-    fixedLayout(managed, namespace, separator, await usage.ownNamesOf(namespace, separator));
-  /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
-  const managedLayoutOf = (key: string): NamespaceLayout | null => {
-    const { namespace, isShared } = usage;
-    if (isShared) usage.checkName(toName(key));
-    return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : managedLayout(namespace);
+  const items = openKeyvItems(openKeyspace(client, prefix));
+  const namePrefix = namespace ? `${namespace}:` : '';
+  // For items without a recorded owner, the same rule as in Keyv's Redis store.
+  const unnamed = noNamespaceAffectsAll ? items.all : items.ownedBy('', (name) => !name.includes(separator));
+  const owned = namespace ? items.ownedBy(namePrefix) : unnamed;
+  const plain: NamespaceLayout = {
+    get: async (key) => (await items.get(key))?.value,
+    async set(key, value, options) {
+      const isOwnerUnknown = namespace === undefined && toName(key).includes(KEYV_6_SEPARATOR);
+      return items.set(key, { value, prefixLength: isOwnerUnknown ? null : namePrefix.length }, options);
+    },
+    delete: items.delete,
+    // Keyv 6 clears a namespace with `entries` and `delete`.
+    entries: (wanted) => (wanted && !namespace ? items.ownedBy(wanted + KEYV_6_SEPARATOR) : owned).entries(),
+    clear: owned.clear,
   };
-  // The same rule as in Keyv's Redis store.
-  const hasNoNamespace = (name: string) => !name.includes(separator);
-  /** Selects the names that a Keyv lists and clears among those that start with its namespace. */
-  const filterOf = async (namespace: string | undefined) => {
-    const isOwn = await usage.ownNamesOf(namespace);
-    if (namespace) return isOwn;
-    return noNamespaceAffectsAll ? undefined : (name: string) => hasNoNamespace(name) && (isOwn?.(name) ?? true);
-  };
+  if (!namespace) return plain;
 
+  const managed = fixedLayout(openKeyvItems(openKeyspace(client, prefix, STORE_MANAGED)), namespace + separator);
+  const hasNamespace = (key: string) => toName(key).startsWith(namePrefix);
+  /** The keys whose old items are being removed, which later reads must not see. */
+  const replacing = new Set<string>();
+  const getOld = (key: string) => items.get(key).then((old) => (old?.prefixLength === null ? old.value : undefined));
+  /** The old item would reappear when the new one expires or is deleted. */
+  const replaceOld = (key: string, write: Promise<unknown>) => {
+    replacing.add(key);
+    return runMultiStep(async (track) => {
+      const [old, result] = await Promise.all([getOld(key), track(write)]);
+      return (old !== undefined && (await items.delete(key))) || result === true;
+    }).finally(() => replacing.delete(key));
+  };
   return {
     async get(key) {
-      const layout = managedLayoutOf(key);
-      const [plain, own] = await Promise.all([items.get(key), layout?.get(key)]);
-      return own ?? plain;
+      if (hasNamespace(key)) return plain.get(key);
+      const [old, own] = await Promise.all([replacing.has(key) ? undefined : getOld(key), managed.get(key)]);
+      return own ?? old;
     },
-    async set(key, value, options) {
-      const own = managedLayoutOf(key);
-      if (own === null) return items.set(key, value, options);
-      await runMultiStep(async (track) => {
-        const [old] = await Promise.all([items.get(key), track(own.set(key, value, options))]);
-        // The old item would reappear when the new one expires.
-        if (old !== null) await items.delete(key);
-      });
+    async set(key, ...rest) {
+      await (hasNamespace(key) ? plain.set(key, ...rest) : replaceOld(key, managed.set(key, ...rest)));
     },
-    async delete(key) {
-      const own = managedLayoutOf(key);
-      if (own === null) return items.delete(key);
-      return (await allWrites([items.delete(key), own.delete(key)])).includes(true);
+    delete: async (key) => (hasNamespace(key) ? plain.delete(key) : replaceOld(key, managed.delete(key))),
+    async *entries() {
+      yield* plain.entries();
+      yield* managed.entries();
     },
-    async *entries(namespace) {
-      const filter = await filterOf(namespace);
-      for await (const entry of items.entries(namespace ? `${namespace}:` : ''))
-        if (filter?.(entry[0]) ?? true) yield entry;
-      if (namespace) yield* (await filteredLayout(namespace)).entries(namespace);
-    },
-    // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
-    async clear() {
-      usage.checkUnshared();
-      const { namespace } = usage;
-      const filter = await filterOf(namespace);
-      if (!namespace) return items.clear('', filter);
-      const own = await filteredLayout(namespace);
-      await allWrites([items.clear(`${namespace}:`, filter), own.clear()]);
-    },
+    clear: async () => void (await allWrites([plain.clear(), managed.clear()])),
   };
 }

@@ -6,15 +6,15 @@ import { EventEmitter } from 'node:events';
 import type { KeyvStoreAdapter } from 'keyv';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN_RULE, checkOptions, type OptionRules, TEXT_RULE } from '../client/arguments.ts';
-import type { Client, Item } from '../client/main.ts';
+import type { Client } from '../client/main.ts';
 import { allWrites } from '../client/multi-step.ts';
 import { checkMethods, checkUnused, type Signatures } from '../client/unused-arguments.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
+import { openKeyvItems } from './keyv-items.ts';
 import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
-import { KeyvUsage } from './keyv-usage.ts';
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
-  /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
+  /** For Keyv 6: the namespace, which that version does not tell its store. Keys stay the same. */
   readonly namespace?: string | undefined;
   /** Separates the namespace from the key, wherever the store adds or recognizes a namespace. Default: `::`. */
   readonly keyPrefixSeparator?: string | undefined;
@@ -41,7 +41,7 @@ const OPTION_RULES: OptionRules<KeyvStoreOptions> = {
   throwOnErrors: BOOLEAN_RULE,
 };
 
-const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect' | 'iterator'>> = {
+const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect'>> = {
   on: { count: 2, isSync: true },
   get: 1,
   getMany: 1,
@@ -52,8 +52,8 @@ const SIGNATURES: Signatures<Omit<KeyvStoreAdapter, 'opts' | 'disconnect' | 'ite
   delete: 1,
   deleteMany: 1,
   clear: 0,
+  iterator: { count: 1, isSync: true },
 };
-const ITERATOR_SIGNATURE = { iterator: { count: 1, isSync: true } } as const;
 
 /**
  * Returns a store for one `Keyv`. The default `prefix` is `keyv:`.
@@ -64,10 +64,12 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   checkOptions(options, OPTION_RULES);
   const { prefix = 'keyv:', namespace, keyPrefixSeparator: separator = '::' } = options;
   const { noNamespaceAffectsAll = false, throwOnErrors = true } = options;
-  const usage = new KeyvUsage(client, prefix, () => store.namespace);
-  const layout: NamespaceLayout = namespace
-    ? fixedLayout(openKeyspace(client, prefix), namespace, separator)
-    : layoutFromKeyv(client, { prefix, separator, noNamespaceAffectsAll }, usage);
+  const layoutOptions = { prefix, separator, noNamespaceAffectsAll };
+  /** The store's namespace, which is empty for a Keyv 5 without one, and undefined until it is known. */
+  let owner = namespace || undefined;
+  let layout: NamespaceLayout = namespace
+    ? fixedLayout(openKeyvItems(openKeyspace(client, prefix)), namespace + separator)
+    : layoutFromKeyv(client, layoutOptions);
   const events = new EventEmitter().setMaxListeners(0);
   const report = (error: unknown) => {
     try {
@@ -94,37 +96,18 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
       allWrites(inputs.map((input) => write(input))),
       inputs.map(() => false),
     );
-  const get = async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined;
+  const get = async <Value>(key: string) => (await layout.get(key)) as Value | undefined;
   const has = async (key: string) => isLive(await layout.get(key));
   const set = async ({ key, value, ttl }: Entry) => {
     await layout.set(key, value, cacheTtlOptions(ttl));
     return true;
   };
 
-  /** Keyv 5 keeps the `iterator` that it finds, but passes it the namespace of the store's last Keyv. */
-  const renewIterator = () => {
-    const { iterator } = checkMethods('keyvStore', ITERATOR_SIGNATURE, {
-      async *iterator<Value>(wanted?: string): AsyncGenerator<[string, Value]> {
-        if (store.iterator !== iterator) usage.checkUnshared();
-        for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
-      },
-    });
-    Object.assign(store, { iterator });
-  };
-
   const store: KeyvStoreAdapter = {
-    opts: {
-      // Keyv 5 offers `iterator` only if it knows the dialect of the store, and reads that once, when it is attached.
-      get dialect() {
-        usage.noteKeyv();
-        return 'etcd';
-      },
-    },
-    // Each Keyv calls this once, before it assigns its namespace. The application may call it too.
+    // Keyv 5 offers `iterator` only if it knows the dialect of the store.
+    opts: { dialect: 'etcd' },
     on(event, listener) {
       events.on(event, listener);
-      usage.noteListener();
-      renewIterator();
       return store;
     },
     async get<Value>(key: string) {
@@ -145,43 +128,36 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     async deleteMany(keys) {
       const results = await writeEach(keys, layout.delete);
       // Keyv 5, which always assigns `namespace`, expects one result. Keyv 6 expects one per key.
-      return !namespace && 'namespace' in store ? results.includes(true) : (results as unknown as boolean);
+      return !namespace && owner !== undefined ? results.includes(true) : (results as unknown as boolean);
     },
     clear: () => orFallback(layout.clear(), undefined),
+    async *iterator<Value>(wanted?: string) {
+      yield* layout.entries(wanted) as AsyncGenerator<[string, Value]>;
+    },
   };
-  if (namespace) claimNamespace(store, namespace, async (entries) => writeEach(entries, set));
-  renewIterator();
-  return checkMethods('keyvStore', SIGNATURES, store);
-}
-
-/**
- * Keyv 6 leaves the namespace to a store that has `setMany` and `namespace`. That cannot be the default: Keyv instances
- * that share a store would then all use the namespace of the last one, and no longer find their items.
- */
-function claimNamespace(
-  store: KeyvStoreAdapter,
-  namespace: string,
-  setMany: (entries: Entry[]) => Promise<boolean[]>,
-): void {
-  const set = (assigned: string | undefined) => {
-    if (assigned === undefined || assigned === namespace) return;
-    throw new RaftkvError(
-      'REQUEST_INVALID',
-      `the store has the namespace ${previewValue(namespace)}, but its Keyv has ${previewValue(assigned)}`,
-      'Give each namespace its own store. With Keyv 5, set the namespace only on the Keyv.',
-    );
-  };
-  Object.defineProperties(store, {
-    setMany: { value: setMany, configurable: true },
-    namespace: { get: () => namespace, set },
+  // Keyv 6 leaves the namespace to a store that has `setMany`, and then passes the keys that Keyv 5 does with
+  // `useKeyPrefix: false`. Their layouts differ, so this cannot be the default.
+  if (namespace) Object.assign(store, { setMany: async (entries: Entry[]) => writeEach(entries, set) });
+  // Keyv 5 assigns its namespace, and passes none with its calls.
+  return Object.defineProperty(checkMethods('keyvStore', SIGNATURES, store), 'namespace', {
+    get: () => owner || undefined,
+    set(assigned = namespace ?? '') {
+      if (owner === undefined) [owner, layout] = [assigned, layoutFromKeyv(client, layoutOptions, assigned)];
+      if (assigned === owner) return;
+      throw new RaftkvError(
+        'REQUEST_INVALID',
+        `the store has the namespace ${previewValue(owner)}, and cannot also serve ${previewValue(assigned)}`,
+        'Call keyvStore once for each Keyv. With Keyv 5, set the namespace only in the options of new Keyv.',
+      );
+    },
   });
 }
 
 /** An item's TTL is rounded up to seconds. Keyv stores the exact expiry in the value, but trusts a store's `has`. */
-function isLive(item: Item | null): boolean {
-  if (item === null) return false;
+function isLive(value: string | undefined): boolean {
+  if (value === undefined) return false;
   try {
-    const { expires } = JSON.parse(item.value.toString());
+    const { expires } = JSON.parse(value);
     return typeof expires !== 'number' || Date.now() <= expires;
   } catch {
     // With a serializer that does not write JSON, only the TTL is known.

@@ -1,9 +1,6 @@
 /**
  * The rate-limit store (`raftkv/rate-limit`). Each visitor has one counter, which is created by the first hit
  * and whose TTL is the window. `incr` does not return the TTL, so reset times are read separately and cached.
- *
- * Limiters that share a counter reset each other, so the default keys contain the window and the limit, which are the
- * same in every process: `limit:%/60000/100:visitor`.
  */
 import { RaftkvError } from '../base/errors.ts';
 import { checkOptions } from '../client/arguments.ts';
@@ -14,9 +11,6 @@ import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, TTL_ROUNDING_MS, tt
 
 /** The default of express-rate-limit. */
 const DEFAULT_WINDOW_MS = 60_000;
-const DEFAULT_PREFIX = 'limit:';
-/** A keyspace escapes `%` in names, so no visitor's name can address another limiter's counter. */
-const SECTION_MARK = '%/';
 
 type Awaitable<Value> = Value | Promise<Value>;
 type HitCount = { totalHits: number; resetTime: Date | undefined };
@@ -51,43 +45,34 @@ interface Window {
   readonly resetMs: number;
 }
 
-/** Frameworks pass all of their options to `init`. Their `limit` may be a function. */
-interface Policy {
-  readonly windowMs: number;
-  readonly limit?: unknown;
-}
-
 /**
- * For the default counters of a client, by prefix: the store that was initialized for them, or null if several were.
- */
-const ownersByClient = new WeakMap<Client, Map<string, RateLimitStore | null>>();
-
-function sectionOf({ windowMs, limit }: Policy): string {
-  return `${SECTION_MARK}${windowMs}${typeof limit === 'number' ? `/${limit}` : ''}:`;
-}
-
-/**
- * Returns a store for one rate limiter of any framework. Limiters share their counters if they have the same `prefix`,
- * or none and the same window and limit.
+ * Returns a store for one rate limiter of any framework. `prefix` is required, and limiters that have the same one share
+ * their counters.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function rateLimitStore(client: Client, options: RateLimitStoreOptions = {}): RateLimitStore {
   checkUnused('rateLimitStore', 2, arguments);
   checkOptions(options, KEYSPACE_RULES);
-  const { prefix } = options;
-  const openCounters = (policy: Policy) =>
-    prefix === undefined ? openKeyspace(client, DEFAULT_PREFIX, sectionOf(policy)) : openKeyspace(client, prefix);
-  let items = openCounters({ windowMs: DEFAULT_WINDOW_MS });
+  if (!options.prefix) {
+    const remedy =
+      "Give each limiter its own, such as { prefix: 'login-limit:' }. To keep the counts that were stored without one, " +
+      "pass 'limit:%/WINDOW_MS/LIMIT:' with the limiter's numbers, or 'limit:%/WINDOW_MS:' if its limit is a function.";
+    throw new RaftkvError('REQUEST_INVALID', 'rateLimitStore requires the option prefix', remedy);
+  }
+  const items = openKeyspace(client, options.prefix);
   let windowTtl = ttlOptions(DEFAULT_WINDOW_MS);
   let givenWindowMs: number | undefined;
+  /** Unbounded unless the store serves a limiter. Code that only counts may extend a counter to block its visitor. */
+  let counterMsMax = Number.POSITIVE_INFINITY;
   /** By key, oldest first. */
   const windows = new Map<string, Window>();
 
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
-  /** Returns the reset time. A counter that someone has set without a TTL would otherwise block its visitor forever. */
+  /** Returns the reset time. A counter without a TTL, or from a longer window, would block its visitor for too long. */
   const ensureWindow = async (key: string, item: Item | null) => {
     const { ttlSeconds } = windowTtl;
-    if (item?.ttlSeconds !== null || ttlSeconds === undefined) return resetTimeOf(item);
+    if (item === null || ttlSeconds === undefined) return resetTimeOf(item);
+    if (item.ttlSeconds !== null && item.ttlSeconds * 1000 <= counterMsMax) return resetTimeOf(item);
     await client.touch(key, ttlSeconds);
     return resetTimeOf({ ...item, ttlSeconds });
   };
@@ -117,15 +102,6 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
     cached.hits = hits;
     return { ...cached };
   };
-  const owners = ownersByClient.get(client) ?? new Map<string, RateLimitStore | null>();
-  ownersByClient.set(client, owners);
-  const isShared = () => prefix === undefined && owners.has(items.fullPrefix) && owners.get(items.fullPrefix) !== store;
-  /** A reset after each successful request would let unlimited requests through the other limiter. */
-  const checkUnshared = () => {
-    if (!isShared()) return;
-    const message = 'another limiter has the same window and limit, so its counters would be reset too';
-    throw new RaftkvError('REQUEST_INVALID', message, 'Give each limiter its own prefix.');
-  };
 
   const store: RateLimitStore = {
     // express-rate-limit compares prefixes to detect a request that is counted twice.
@@ -138,9 +114,8 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
       if (windowMs >= earlierMs) {
         givenWindowMs = windowMs;
         windowTtl = ttlOptions(windowMs);
-        items = openCounters(policy);
-        store.prefix = items.fullPrefix;
-        if (prefix === undefined) owners.set(items.fullPrefix, isShared() ? null : store);
+        // One second for rounding the window, and one for the difference between the nodes' clocks.
+        if ('limit' in policy) counterMsMax = windowMs + 2 * TTL_ROUNDING_MS;
       }
       if (windowMs === earlierMs) return;
       const message = `one store cannot count windows of both ${earlierMs} ms and ${windowMs} ms`;
@@ -158,12 +133,10 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
       await client.incr(items.keyOf(key), -1, windowTtl);
     },
     async resetKey(key) {
-      checkUnshared();
       windows.delete(items.keyOf(key));
       await items.delete(key);
     },
     async resetAll() {
-      checkUnshared();
       windows.clear();
       await items.clear('');
     },

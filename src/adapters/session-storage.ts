@@ -179,7 +179,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       : undefined;
 
   async function* entries() {
-    for await (const [id, item] of items.entries('')) {
+    for await (const { name: id, item } of items.entries('')) {
       const data = await load(item);
       if (data !== null) yield [id, data] as const;
     }

@@ -41,7 +41,7 @@ const SIGNATURES: Signatures<Omit<Driver, 'options' | 'getItems' | 'setItems' | 
 };
 
 /**
- * Returns a driver for one storage or mount point. The default `prefix` is `unstorage:`.
+ * Returns a driver for one storage or mount point. Either `base` or `prefix` is required.
  * @throws RaftkvError REQUEST_INVALID, CONFIG_INVALID
  */
 export default function raftkvDriver(options: UnstorageOptions): Driver<UnstorageOptions, Client> {
@@ -50,10 +50,15 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   checkOptions({ base, preConnect }, { base: TEXT_RULE, preConnect: BOOLEAN_RULE });
   if (base && prefix !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'base cannot be combined with prefix', 'Pass only one of them.');
+  const itemPrefix = base ? prefixOfBase(base) : prefix;
+  if (!itemPrefix) {
+    const remedy = "Give each driver its own. To keep the items that were stored without one, pass base: 'unstorage'.";
+    throw new RaftkvError('REQUEST_INVALID', 'the unstorage driver requires the option base or prefix', remedy);
+  }
   if (sharedClient !== undefined)
     checkOptions(Object.fromEntries(Object.entries(connection).filter(([, value]) => value !== undefined)), {});
   const client = sharedClient ?? openClient(connection);
-  const items = openKeyspace(client, prefix ?? prefixOfBase(base || 'unstorage'));
+  const items = openKeyspace(client, itemPrefix);
   const watchers = new Set<AbortController>();
   const store = async (key: string, value: string | Uint8Array, write?: WriteOptions) =>
     items.set(key, value, cacheTtlOptions((itemTtlOf(write) ?? ttlSeconds ?? 0) * 1000));

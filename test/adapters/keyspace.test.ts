@@ -6,7 +6,7 @@ import { connectPatiently, newLibraryClient, serveStore } from '../support/clien
 
 async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<string, string>> {
   const entries: Record<string, string> = {};
-  for await (const [name, { value }] of items.entries(namePrefix)) entries[name] = value.toString();
+  for await (const { name, item } of items.entries(namePrefix)) entries[name] = item.value.toString();
   return entries;
 }
 

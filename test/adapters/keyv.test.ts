@@ -1,5 +1,5 @@
 import { Keyv } from 'keyv';
-import { expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { type KeyvStoreOptions, keyvStore } from '../../src/adapters/keyv.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { freezeWallClock } from '../support/frozen-wall-clock.ts';
@@ -91,14 +91,6 @@ it('finds the same items after another Keyv with the same namespace starts using
   expect(await open('users', users.store).get('1')).toBe('Ada');
 });
 
-it('does not move the items of Keyv instances that share a store', async () => {
-  const client = await newLibraryClient();
-  const store = keyvStore(client);
-  const keyvs = ['', 'users', 'pages'].map((namespace) => new Keyv({ store, namespace }));
-  for (const keyv of keyvs) await keyv.set('1', 'x');
-  expect([...(await client.list('keyv:')).keys()]).toEqual(['keyv:1', 'keyv:pages:1', 'keyv:users:1']);
-});
-
 it('keeps recognizable namespaces when a Keyv without a namespace is cleared', async () => {
   const { client, open, users } = await newUnprefixed();
   const cache = open('');
@@ -162,23 +154,18 @@ it('emits one error per call instead of rejecting with throwOnErrors: false', as
   expect(codes).toEqual(Array(8).fill('NOT_DONE'));
 });
 
-it('refuses to clear or list through a store that Keyv instances with different namespaces share', async () => {
-  const client = await newLibraryClient();
-  const store = keyvStore(client);
-  const open = (namespace: string) => new Keyv({ store, namespace, throwOnErrors: true });
-  const [pages, carts] = [open('pages'), open('carts')];
-  await Promise.all([pages.set('1', 'home'), carts.set('1', 'tea')]);
-  await expect(pages.clear()).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-  await expect(entriesOf(pages)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-  expect(await entriesOf(carts)).toEqual({ 1: 'tea' });
-  expect([await pages.get('1'), await carts.get('1')]).toEqual(['home', 'tea']);
-});
-
-it('refuses a key whose namespace a shared store cannot know', async () => {
-  const { open, users } = await newUnprefixed();
-  const orders = open('orders', users.store);
-  await expect(orders.set('1', 'tea')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-  await expect(users.get('1')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+it.each([
+  ['pages', 'carts'],
+  ['', 'carts'],
+  ['pages', ''],
+])('refuses a second namespace, and keeps serving the first: "%s", then "%s"', async (first, second) => {
+  const store = keyvStore(await newLibraryClient());
+  const keyv = new Keyv({ store, namespace: first, throwOnErrors: true });
+  await keyv.set('1', 'home');
+  expect(() => new Keyv({ store, namespace: second })).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
+  expect(Object.values(Object(await entriesOf(keyv)))).toEqual(['home']);
+  await keyv.clear();
+  expect(await keyv.get('1')).toBeUndefined();
 });
 
 it('clears through a store that had a listener before its Keyv', async () => {
@@ -199,41 +186,57 @@ it('clears through a store that was serialized before its Keyv, as by a logger',
   expect(await users.get('1')).toBeUndefined();
 });
 
-it.each(['', 'users'])('leaves the items of a nested namespace to its own Keyv, in namespace "%s"', async (outer) => {
-  const client = await newLibraryClient();
-  const open = (namespace: string) => new Keyv({ store: keyvStore(client), namespace, throwOnErrors: true });
-  const [users, carts] = [open(outer), open('users:carts')];
-  await Promise.all([users.set('1', 'Ada'), carts.set('1', 'tea')]);
-  expect(Object.values(Object(await entriesOf(users)))).toEqual(['Ada']);
+describe.each([
+  { outer: 'users', inner: 'users:carts', innerPrefix: 'carts:', useKeyPrefix: true },
+  { outer: '', inner: 'users', innerPrefix: 'users:', useKeyPrefix: true },
+  { outer: 'users', inner: 'users::carts', innerPrefix: 'carts::', useKeyPrefix: false },
+  { outer: '', inner: 'users:', innerPrefix: 'users::', useKeyPrefix: true },
+])('the Keyvs "$outer" and "$inner"', ({ outer, inner, innerPrefix, useKeyPrefix }) => {
+  it.each([
+    { where: 'one process', length: 1 },
+    { where: 'two processes', length: 1 },
+    { where: 'two processes', length: 300 },
+  ])('list and clear only their own items, in $where, with keys of $length characters', async ({ where, length }) => {
+    const client = await newLibraryClient();
+    const open = (namespace: string) => {
+      const store = keyvStore(where === 'one process' ? client : { ...client });
+      return new Keyv({ store, namespace, useKeyPrefix, throwOnErrors: true });
+    };
+    const items = [
+      { keyv: open(outer), key: innerPrefix + '1'.repeat(length), value: 'Ada' },
+      { keyv: open(inner), key: '2'.repeat(length), value: 'tea' },
+    ];
+    for (const cleared of items) {
+      for (const { keyv, key, value } of items) await keyv.set(key, value);
+      expect(Object.values(Object(await entriesOf(cleared.keyv)))).toEqual([cleared.value]);
+      await cleared.keyv.clear();
+      for (const item of items) expect(await item.keyv.get(item.key)).toBe(item === cleared ? undefined : item.value);
+    }
+  });
+});
+
+it.each([0, 2])('lists and clears the items with the flags %i that start with its namespace', async (flags) => {
+  const { client, users } = await newNamespaces();
+  for (const key of ['users:1', 'users:carts:1', 'pages:1']) await client.set(`keyv:${key}`, '{"value":1}', { flags });
+  expect(await entriesOf(users)).toEqual({ 1: 1, 'carts:1': 1 });
   await users.clear();
-  expect([await users.get('1'), await carts.get('1')]).toEqual([undefined, 'tea']);
-  await carts.clear();
-  expect(await carts.get('1')).toBeUndefined();
+  expect([...(await client.list('')).keys()]).toEqual(['keyv:pages:1']);
 });
 
-it('clears a Keyv whose namespace changed after the application added a listener to its store', async () => {
-  const { users } = await newNamespaces();
-  users.store.on('error', () => {});
-  users.namespace = 'people';
-  await users.set('1', 'Ada');
-  expect(await entriesOf(users)).toEqual({ 1: 'Ada' });
-  await users.clear();
-  expect(await users.get('1')).toBeUndefined();
-});
-
-it('clears through a store that was assigned a namespace before its Keyv', async () => {
-  const store = Object.assign(keyvStore(await newLibraryClient()), { namespace: 'app' });
-  const keyv = new Keyv({ store, throwOnErrors: true });
-  await keyv.set('1', 'Ada');
-  await keyv.clear();
-  expect(await keyv.get('1')).toBeUndefined();
-});
-
-it('leaves the items of a nested namespace to its own Keyv with useKeyPrefix: false', async () => {
+it('does not take the item of a Keyv without a namespace for its own with useKeyPrefix: false', async () => {
   const { open, users } = await newUnprefixed();
-  const carts = open('users::carts');
-  await Promise.all([users.set('1', 'Ada'), carts.set('1', 'tea')]);
-  expect(await entriesOf(users)).toEqual({ 1: 'Ada' });
+  const cache = open('');
+  await cache.set('1', 'page');
+  expect(await users.get('1')).toBeUndefined();
+  await users.set('1', 'Ada');
+  expect([await users.delete('1'), await users.delete('1'), await cache.get('1')]).toEqual([true, false, 'page']);
+});
+
+it.each(['{"value":1}', 'not JSON}\t', '{}\t', '7'])('returns %j unchanged under an overlong key', async (value) => {
+  const { users } = await newNamespaces();
+  const key = `users:${'x'.repeat(300)}`;
+  await users.store.set(key, value);
+  expect(await users.store.get(key)).toBe(value);
   await users.clear();
-  expect([await users.get('1'), await carts.get('1')]).toEqual([undefined, 'tea']);
+  expect(await users.store.get(key)).toBeUndefined();
 });

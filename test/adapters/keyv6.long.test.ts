@@ -98,9 +98,14 @@ it('clears in batches if the store has the namespace', async () => {
   const client = await newLibraryClient();
   const users = new Keyv({ store: keyvStore(client, { namespace: 'users' }) });
   await users.setMany(Array.from({ length: 2000 }, (_, i) => ({ key: `${i}`, value: i })));
-  const deleteOne = vi.spyOn(client, 'delete');
+  const { delete: deleteOne } = client;
+  let [inFlight, inFlightMax] = [0, 0];
+  vi.spyOn(client, 'delete').mockImplementation((key) => {
+    inFlightMax = Math.max(inFlightMax, ++inFlight);
+    return deleteOne(key).finally(() => inFlight--);
+  });
   await users.clear();
-  expect(deleteOne).not.toHaveBeenCalled();
+  expect(inFlightMax).toBe(1000);
   expect(await keysOf(client)).toEqual([]);
 });
 
@@ -111,6 +116,22 @@ it('keeps apart the namespaces of Keyv instances that share a store', async () =
   for (const keyv of keyvs) await keyv.set('1', 'x');
   await keyvs[2]?.clear();
   expect(await keysOf(client)).toEqual(['keyv:pages::1', 'keyv:users::1']);
+});
+
+it('clears only its own items beside a nested namespace, if the stores have the namespaces', async () => {
+  const client = await newLibraryClient();
+  const open = (namespace: string) => new Keyv({ store: keyvStore(client, { namespace }) });
+  await Promise.all([open('users').set('carts::1', 'Ada'), open('users::carts').set('2', 'tea')]);
+  await open('users').clear();
+  expect(await keysOf(client)).toEqual(['keyv:users::carts::2']);
+});
+
+it.for(USERS)('lists and clears the same items wherever the namespace is set, here on $place', async ({ open }) => {
+  const client = await newLibraryClient();
+  for (const [index, writer] of USERS.entries()) await writer.open(client).set(index, 'x');
+  expect(await entriesOf(open(client))).toEqual({ 0: 'x', 1: 'x', 2: 'x' });
+  await open(client).clear();
+  expect(await keysOf(client)).toEqual([]);
 });
 
 it('reports an expired item as missing if Keyv leaves that to the store', async () => {

@@ -46,16 +46,17 @@ describe.each(['a client', 'a wrapper'])('a session store on %s', (kind) => {
 });
 
 it.each([undefined, 'users'])('Keyv with the namespace %s keeps the order of calls', async (namespace) => {
-  const store = keyvStore(await newLibraryClient());
+  const client = await newLibraryClient();
+  const store = keyvStore(client);
   // With a namespace, replacing this item takes several requests.
-  await store.set('a', 'old');
+  await client.set('keyv:a', 'old');
   store.namespace = namespace;
   const calls = [store.set('a', '1'), store.get('a'), store.delete('a'), store.get('a'), store.set('a', '2')];
   expect([...(await Promise.all(calls)), await store.get('a')]).toEqual([true, '1', true, undefined, true, '2']);
 });
 
 it('unstorage keeps the order of calls', async () => {
-  const driver = raftkvDriver({ client: await newLibraryClient() });
+  const driver = raftkvDriver({ base: 'unstorage', client: await newLibraryClient() });
   const calls = [
     driver.setItem?.('a', '1', {}),
     driver.getItem('a'),
@@ -66,7 +67,7 @@ it('unstorage keeps the order of calls', async () => {
 });
 
 it('a rate limit keeps the order of calls', async () => {
-  const store = rateLimitStore(await newLibraryClient());
+  const store = rateLimitStore(await newLibraryClient(), { prefix: 'limit:' });
   const writes = [store.increment, store.increment, store.decrement, store.resetKey];
   const reads = writes.map(async (write) => (await Promise.all([write('ada'), store.get?.('ada')]))[1]?.totalHits);
   expect(await Promise.all(reads)).toEqual([1, 2, 1, undefined]);

@@ -10,7 +10,7 @@ const DENIED = new RaftkvError('ACCESS_REFUSED', 'permission denied');
 
 interface Setup {
   /** The client method whose next call fails. */
-  readonly fails: 'set' | 'getItem' | 'delete' | 'deleteAll';
+  readonly fails: 'set' | 'getItem' | 'delete';
   readonly options?: KeyvStoreOptions;
   /** As Keyv 5 assigns it with `useKeyPrefix: false`. */
   readonly namespace?: string;
@@ -34,8 +34,8 @@ it.each<[string, Setup, (store: KeyvStoreAdapter) => unknown, (string | undefine
   ['deleteMany', { fails: 'delete' }, (store) => store.deleteMany?.(['a', 'b']), ['1', undefined]],
   ['setMany', { fails: 'set', options: { namespace } }, (store) => store.setMany?.(ENTRIES), ['1', 'new']],
   ['set', { fails: 'getItem', namespace }, (store) => store.set('a', 'new'), ['new', '2']],
-  ['delete', { fails: 'delete', namespace }, (store) => store.delete('a'), [undefined, '2']],
-  ['clear of a namespace', { fails: 'deleteAll', namespace }, (store) => store.clear(), [undefined, undefined]],
+  ['delete', { fails: 'getItem', namespace }, (store) => store.delete('a'), [undefined, '2']],
+  ['clear of a namespace', { fails: 'delete', namespace }, (store) => store.clear(), ['1', undefined]],
 ])('reports an unknown outcome if a Keyv %s fails halfway', async (_name, setup, call, remaining) => {
   const store = await newKeyvStore(setup);
   await expect(call(store)).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN', cause: NOT_DONE });
@@ -60,5 +60,5 @@ it('prefers the unknown outcome of a write to an earlier error of a read', async
   const unknown = new RaftkvError('OUTCOME_UNKNOWN', 'the connection was lost');
   vi.spyOn(client, 'getItem').mockRejectedValueOnce(NOT_DONE);
   vi.spyOn(client, 'incr').mockImplementationOnce(() => new Promise((_, reject) => setImmediate(reject, unknown)));
-  await expect(rateLimitStore(client).increment('ada')).rejects.toBe(unknown);
+  await expect(rateLimitStore(client, { prefix: 'limit:' }).increment('ada')).rejects.toBe(unknown);
 });

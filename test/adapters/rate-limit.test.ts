@@ -4,7 +4,7 @@ import express, { type RequestHandler } from 'express';
 import { rateLimit, type Store } from 'express-rate-limit';
 import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { type RateLimitStore, rateLimitStore } from '../../src/adapters/rate-limit.ts';
-import { type Client, connect } from '../../src/client/main.ts';
+import { connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { closedPort } from '../support/closed-port.ts';
 import { freezeWallClock } from '../support/frozen-wall-clock.ts';
@@ -118,7 +118,9 @@ it("lets a request pass after the client's timeoutMs with passOnStoreError", asy
   const client = connect({ nodes: [`127.0.0.1:${closedPort()}`], timeoutMs: 100 });
   onTestFinished(() => client.close());
   const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
-  expect(await statusBehind(rateLimit({ store: rateLimitStore(client), passOnStoreError: true }))).toBe(200);
+  expect(
+    await statusBehind(rateLimit({ store: rateLimitStore(client, { prefix: 'a:' }), passOnStoreError: true })),
+  ).toBe(200);
   expect(logged.mock.calls.flat()).toContainEqual(expect.objectContaining({ code: 'NOT_DONE' }));
 });
 
@@ -127,7 +129,7 @@ it('keeps the limiters of clients with different key prefixes apart', async () =
   const clients = ['a:', 'b:'].map((keyPrefix) => connect({ nodes, keyPrefix }));
   for (const client of clients) onTestFinished(() => client.close());
   const logged = vi.spyOn(console, 'error');
-  const limiters = clients.map((client) => rateLimit({ limit: 1, store: rateLimitStore(client) }));
+  const limiters = clients.map((client) => rateLimit({ limit: 1, store: rateLimitStore(client, { prefix: 'a:' }) }));
   expect(await statusBehind(...limiters)).toBe(200);
   expect(logged).not.toHaveBeenCalled();
 });
@@ -148,52 +150,45 @@ it("has a type that is interchangeable with express-rate-limit's", () => {
   expectTypeOf<keyof Store>().toEqualTypeOf<keyof RateLimitStore>();
 });
 
-function openDefault(client: Client, options: { windowMs: number; limit?: number | (() => number) }) {
-  const store = rateLimitStore(client);
-  rateLimit({ ...options, store });
-  return store;
-}
-
-it('keeps default limiters apart unless their windows and limits are equal', async () => {
-  freezeWallClock();
+it.each([undefined, {}, { prefix: undefined }, { prefix: '' }])('requires a prefix, given %j', async (options) => {
   const client = await newLibraryClient();
-  const perSecond = openDefault(client, { windowMs: 1_000, limit: 3 });
-  const pages = openDefault(client, { windowMs: 3_600_000, limit: 100 });
-  const openLogins = () => openDefault(client, { windowMs: 3_600_000, limit: 3 });
-  for (const store of [perSecond, pages, openLogins()]) await store.increment('ada');
-  await pages.resetKey('ada');
-  await perSecond.resetAll?.();
-  expect(await openLogins().increment('ada')).toEqual({ totalHits: 2, resetTime: new Date(Date.now() + 3_600_000) });
+  const remedy = expect.stringContaining("'limit:%/WINDOW_MS/LIMIT:'");
+  expect(() => rateLimitStore(client, options)).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID', remedy }));
 });
 
-it('does not let express-rate-limit mistake two default limiters for a double count', async () => {
+it('does not let express-rate-limit mistake two limiters for a double count', async () => {
   const client = await newLibraryClient();
   const logged = vi.spyOn(console, 'error');
-  const limiters = [1_000, 60_000].map((windowMs) => rateLimit({ windowMs, limit: 1, store: rateLimitStore(client) }));
+  const limiters = ['a:', 'b:'].map((prefix) => rateLimit({ limit: 1, store: rateLimitStore(client, { prefix }) }));
   expect(await statusBehind(...limiters)).toBe(200);
   expect(logged).not.toHaveBeenCalled();
 });
 
-it("keeps a limiter with the prefix 'limit:' out of a default limiter's counts and resets", async () => {
+it('ends the running windows sooner once a limiter has a shorter window', async () => {
+  freezeWallClock();
   const client = await newLibraryClient();
-  const [named, store] = [rateLimitStore(client, { prefix: 'limit:' }), openDefault(client, { windowMs: 3_600_000 })];
-  named.init?.({ windowMs: 3_600_000 });
-  await named.increment('ada');
-  expect((await store.increment('ada')).totalHits).toBe(1);
-  await store.resetKey('ada');
-  await store.resetAll?.();
-  expect(await client.get('limit:ada')).toBe('1');
+  const hitWith = (windowMs: number) => {
+    const store = rateLimitStore(client, { prefix: 'login:' });
+    rateLimit({ windowMs, limit: 5, store });
+    return store.increment('ada');
+  };
+  await hitWith(86_400_000);
+  expect(await hitWith(2_000)).toEqual({ totalHits: 2, resetTime: new Date(Date.now() + 2_000) });
+  expect(await hitWith(86_400_000)).toEqual({ totalHits: 3, resetTime: new Date(Date.now() + 2_000) });
 });
 
-it.each([3, () => 3])('refuses to reset counters that default limiters share, with the limit %s', async (limit) => {
-  const client = await newLibraryClient();
-  const stores = [1, 2].map(() => openDefault(client, { windowMs: 3_600_000, limit }));
-  for (const store of stores) {
-    await store.increment('ada');
-    await expect(store.resetKey('ada')).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-    await expect(store.resetAll?.()).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-  }
-  expect((await stores[0]?.get?.('ada'))?.totalHits).toBe(2);
+it('keeps a block that code without a limiter has set by extending a counter', async () => {
+  freezeWallClock();
+  const { client, store } = await newStore(2_000);
+  await client.set('login:ada', '11', { ttlSeconds: 3600 });
+  expect(await store.increment('ada')).toEqual({ totalHits: 12, resetTime: new Date(Date.now() + 3_600_000) });
+});
+
+it('resets nothing, without an error, if its prefix ends in * and has no counters', async () => {
+  const store = rateLimitStore(await newLibraryClient(), { prefix: 'login:*' });
+  await store.increment('ada');
+  for (let i = 0; i < 2; i++) await store.resetAll?.();
+  expect(await store.get?.('ada')).toBeUndefined();
 });
 
 it('resets counters that limiters share through a prefix', async () => {

@@ -125,7 +125,7 @@ describe('sessions', () => {
 
 it('a rate limit costs one round trip per call, also for the first hit of a window', async () => {
   const { client, costOf } = await newMeteredClient();
-  const store = rateLimitStore(client);
+  const store = rateLimitStore(client, { prefix: 'limit:' });
   store.init?.({ windowMs: 600_000 } as Options);
   for (const call of [store.increment, store.increment, store.decrement, store.resetKey])
     expect(await costOf(() => call('visitor'))).toEqual(WRITE);
@@ -150,7 +150,7 @@ it('Keyv costs one round trip per call, and a second to iterate or clear', async
 
 it('unstorage costs one round trip per call, and a second to clear', async () => {
   const { client, costOf } = await newMeteredClient();
-  const storage = createStorage({ driver: raftkvDriver({ client }) });
+  const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', client }) });
   const items = ['a', 'b', 'c'].map((key) => ({ key, value: 1 }));
   expect(await costOf(() => storage.setItem('a', 1))).toEqual(WRITE);
   expect(await costOf(() => storage.setItems(items))).toEqual({ ...WRITE, writes: 3 });

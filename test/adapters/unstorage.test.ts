@@ -8,7 +8,7 @@ import { connectPatiently, newLibraryClient, serveStore } from '../support/clien
 async function newStorage() {
   const nodes = [`127.0.0.1:${(await serveStore()).port}`];
   const client = connectPatiently({ nodes });
-  const storage = createStorage({ driver: raftkvDriver({ nodes, ttl: 3600 }) });
+  const storage = createStorage({ driver: raftkvDriver({ nodes, base: 'unstorage', ttl: 3600 }) });
   storage.mount('cache', raftkvDriver({ driver: 'raftkv/unstorage', nodes, prefix: 'cache:' }));
   onTestFinished(async () => {
     client.close();
@@ -60,7 +60,7 @@ it('reports changes from any client until unwatched', async () => {
 it('closes its subscription when unwatched', async () => {
   const client = await newLibraryClient();
   const follow = vi.spyOn(client, 'follow');
-  const stop = await raftkvDriver({ client }).watch?.(() => {});
+  const stop = await raftkvDriver({ client, base: 'unstorage' }).watch?.(() => {});
   const copy = await follow.mock.results[0]?.value;
   await copy?.current();
   await stop?.();
@@ -72,7 +72,7 @@ it('leaves a shared client open, and rejects connection options alongside it', a
   await createStorage({ driver: raftkvDriver({ client, prefix: 'other:' }) }).dispose();
   expect(await client.get('a')).toBeNull();
   const invalid = expect.objectContaining({ code: 'REQUEST_INVALID' });
-  expect(() => raftkvDriver({ client, nodes: ['127.0.0.1'] })).toThrow(invalid);
+  expect(() => raftkvDriver({ client, base: 'unstorage', nodes: ['127.0.0.1'] })).toThrow(invalid);
 });
 
 it.each([
@@ -86,7 +86,7 @@ it.each([
   { driver: 60, item: -1, expected: 1 },
 ])('stores a TTL of $expected for a driver ttl of $driver and an item ttl of $item', async (ttl) => {
   const client = await newLibraryClient();
-  const driver = raftkvDriver({ client, ...(ttl.driver !== undefined && { ttl: ttl.driver }) });
+  const driver = raftkvDriver({ client, base: 'unstorage', ...(ttl.driver !== undefined && { ttl: ttl.driver }) });
   const storage = createStorage({ driver });
   const set = vi.spyOn(client, 'set');
   await storage.setItem('text', 1, { ttl: ttl.item });
@@ -116,7 +116,7 @@ it('keeps reporting changes after a listener throws', async () => {
 
 it('lists keys without transferring values', async () => {
   const { port } = await serveStore();
-  const storage = createStorage({ driver: raftkvDriver({ nodes: [`127.0.0.1:${port}`] }) });
+  const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', nodes: [`127.0.0.1:${port}`] }) });
   onTestFinished(() => storage.dispose());
   const keys = Array.from({ length: 10 }, (_, i) => `${i}`);
   await Promise.all(keys.map((key) => storage.setItem(key, 'x'.repeat(200_000))));
@@ -134,7 +134,7 @@ it('lists keys without transferring values', async () => {
 it('closes its subscriptions on dispose, even with a shared client', async () => {
   const client = await newLibraryClient();
   const follow = vi.spyOn(client, 'follow');
-  const storage = createStorage({ driver: raftkvDriver({ client }) });
+  const storage = createStorage({ driver: raftkvDriver({ client, base: 'unstorage' }) });
   await storage.watch(() => {});
   await storage.dispose();
   const subscription = await follow.mock.results[0]?.value;
@@ -145,12 +145,17 @@ it.each([
   { base: 'app', key: 'app:a' },
   { base: 'app:', key: 'app:a' },
   { base: '/app/cache/', key: 'app:cache:a' },
-  { base: '', key: 'unstorage:a' },
 ])('stores an item as $key with the base $base', async ({ base, key }) => {
   const client = await newLibraryClient();
   const storage = createStorage({ driver: raftkvDriver({ client, base }) });
   await storage.setItem('a', 'x');
   expect([await client.get(key), await storage.getKeys()]).toEqual(['x', ['a']]);
+});
+
+it.each([{}, { base: '' }, { prefix: '' }])('requires a base or a prefix, given %j', async (options) => {
+  const client = await newLibraryClient();
+  const error = { code: 'REQUEST_INVALID', remedy: expect.stringContaining("base: 'unstorage'") };
+  expect(() => raftkvDriver({ client, ...options })).toThrow(expect.objectContaining(error));
 });
 
 it('rejects base together with prefix', async () => {
@@ -160,7 +165,9 @@ it('rejects base together with prefix', async () => {
 
 it('connects to a url, before the first call with preConnect', async () => {
   const { port, replica } = await serveStore();
-  const storage = createStorage({ driver: raftkvDriver({ url: `raftkv://127.0.0.1:${port}`, preConnect: true }) });
+  const storage = createStorage({
+    driver: raftkvDriver({ base: 'unstorage', url: `raftkv://127.0.0.1:${port}`, preConnect: true }),
+  });
   onTestFinished(() => storage.dispose());
   await vi.waitUntil(() => replica.reads > 0, { timeout: 60_000 });
   await storage.setItem('a', 'x');

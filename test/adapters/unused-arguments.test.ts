@@ -20,8 +20,11 @@ it('refuses a surplus argument in every method of the adapters', async () => {
     2: 'on',
     3: 'set',
   });
-  await expectArgumentCounts(rateLimitStore(client), { 0: 'resetAll', 1: 'init get increment decrement resetKey' });
-  await expectArgumentCounts(raftkvDriver({ client }), {
+  await expectArgumentCounts(rateLimitStore(client, { prefix: 'limit:' }), {
+    0: 'resetAll',
+    1: 'init get increment decrement resetKey',
+  });
+  await expectArgumentCounts(raftkvDriver({ base: 'unstorage', client }), {
     0: 'getInstance',
     1: 'watch',
     2: 'hasItem getItem getItemRaw removeItem getMeta getKeys clear',
@@ -46,7 +49,7 @@ it('changes no session if something else is passed in place of the callback', as
 });
 
 it('refuses a TTL that unstorage would not apply, but not the options of other drivers', async () => {
-  const storage = createStorage({ driver: raftkvDriver({ client: await newLibraryClient() }) });
+  const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', client: await newLibraryClient() }) });
   for (const write of [storage.setItem, storage.setItemRaw])
     for (const options of [60, { ttlSeconds: 60 }])
       await expect(call(write, 'a', 'x', options)).rejects.toEqual(INVALID);
@@ -55,7 +58,7 @@ it('refuses a TTL that unstorage would not apply, but not the options of other d
 });
 
 it("applies unstorage's ttl if the options also have a ttlSeconds for another driver", async () => {
-  const storage = createStorage({ driver: raftkvDriver({ client: await newLibraryClient() }) });
+  const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', client: await newLibraryClient() }) });
   await storage.setItem('a', 'x', { ttl: 3_600, ttlSeconds: 60 });
   expect((await storage.getMeta('a')).ttl).toBeGreaterThan(3_000);
 });

@@ -278,6 +278,8 @@ it('accepts undefined for optional settings', async () => {
   await store.transact(async (transaction) => transaction.sum('a', 1, { ttlSeconds: none }), { signal: none });
   expect((await store.list('a', { after: none, limit: none })).get('a')?.value.toString()).toBe('2');
   await (await library.lock(store, 'job', { ttlSeconds: 10, signal: none })).release();
-  expect(await raftkvDriver({ client: store, url: none, password: none, ttl: none }).getKeys('', {})).toEqual([]);
+  expect(
+    await raftkvDriver({ base: 'unstorage', client: store, url: none, password: none, ttl: none }).getKeys('', {}),
+  ).toEqual([]);
   expect(await sessionStore(store, { ttl: none, prefix: none }).length()).toBe(0);
 });

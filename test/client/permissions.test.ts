@@ -85,7 +85,7 @@ const FEATURES: Readonly<Record<string, (store: RaftkvClient, other: RaftkvClien
     expect(await keyv.has(key)).toBe(false);
   },
   async unstorage(store) {
-    const storage = createStorage({ driver: raftkvDriver({ client: store, preConnect: true }) });
+    const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', client: store, preConnect: true }) });
     const onChange = vi.fn();
     await storage.watch(onChange);
     await storage.setItem('a:b', 1);
@@ -103,7 +103,7 @@ const FEATURES: Readonly<Record<string, (store: RaftkvClient, other: RaftkvClien
     expect(await sessions.get('id')).toBeNull();
   },
   async 'express-rate-limit'(store) {
-    const limits = rateLimitStore(store);
+    const limits = rateLimitStore(store, { prefix: 'limit:' });
     limits.init?.({ windowMs: 60_000 } as Options);
     await limits.increment('visitor');
     expect((await limits.increment('visitor')).totalHits).toBe(2);

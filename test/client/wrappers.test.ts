@@ -21,7 +21,7 @@ describe('a wrapper written for 0.2.0', () => {
     const methods = Object.entries(store).map(([name, method]) => [name, (...args: unknown[]) => method(...args)]);
     const wrapper: released.Client = Object.fromEntries(methods);
     await (await lock(wrapper, 'job', { ttlSeconds: 1000 })).release();
-    expect(await rateLimitStore(wrapper).increment('a')).toMatchObject({ totalHits: 1 });
+    expect(await rateLimitStore(wrapper, { prefix: 'limit:' }).increment('a')).toMatchObject({ totalHits: 1 });
   });
 
   it('is not bypassed by the newer methods that it inherits', async () => {

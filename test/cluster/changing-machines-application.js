@@ -13,7 +13,7 @@ const options = {
   tls: () => ({ ca: readFileSync('ca.crt'), cert: readFileSync('client.crt'), key: readFileSync('client.key') }),
 };
 const store = connect(url, options);
-const idleAdapter = raftkvDriver({ url, ...options });
+const idleAdapter = raftkvDriver({ base: 'unstorage', url, ...options });
 const subscriber = connect(url, options);
 
 await idleAdapter.setItem('color', 'green');

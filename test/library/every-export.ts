@@ -37,14 +37,14 @@ async function useClient(client) {
 async function useAdapters(client) {
   const cache = keyv.keyvStore(client);
   await cache.set('a', 'cached');
-  const driver = unstorage.default({ client });
+  const driver = unstorage.default({ base: 'unstorage', client });
   await driver.setItemRaw('a', new Uint8Array([104, 105]).buffer);
   await driver.setItemRaw('b', await new Response('from Node.js').arrayBuffer());
   const sessions = session.sessionStore(client);
   await sessions.set('a', { cookie: {}, user: 'ada' });
   const { user } = await new Promise((resolve, reject) =>
     sessions.get('a', (error, data) => (error ? reject(error) : resolve(data))));
-  const { totalHits } = await rateLimit.rateLimitStore(client).increment(42);
+  const { totalHits } = await rateLimit.rateLimitStore(client, { prefix: 'limit:' }).increment(42);
   return [await cache.get('a'), await driver.getItem('a'), await driver.getItem('b'), user, totalHits];
 }
 

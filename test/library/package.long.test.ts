@@ -66,9 +66,9 @@ async function main(): Promise<void> {
   const cluster = await startCluster({ nodes: 1 });
   const store = cluster.connect();
   const users = new Keyv<string>({ store: keyvStore(store), namespace: 'users' });
-  const storage = createStorage<string>({ driver: raftkvDriver({ client: store }) });
+  const storage = createStorage<string>({ driver: raftkvDriver({ base: 'unstorage', client: store }) });
   const sessions = session({ store: sessionStore(store), secret: 'a', resave: false, saveUninitialized: false });
-  const limit = rateLimit({ limit: 5, store: rateLimitStore(store) });
+  const limit = rateLimit({ limit: 5, store: rateLimitStore(store, { prefix: 'limit:' }) });
   await users.set('1', 'Ada');
   await storage.setItem('home', 'Hello');
   const [user, page]: [string | undefined, string | null] = [await users.get('1'), await storage.getItem('home')];
@@ -208,9 +208,9 @@ it("creates and closes a client and its adapters in Jest's jsdom environment", a
     'main.test.js': `it('loads', async () => {
       const client = require('raftkv').connect('raftkv://127.0.0.1:${closedPort()}');
       require('raftkv/keyv').keyvStore(client);
-      require('raftkv/rate-limit').rateLimitStore(client);
+      require('raftkv/rate-limit').rateLimitStore(client, { prefix: 'limit:' });
       require('raftkv/session').sessionStore(client);
-      require('raftkv/unstorage').default({ client });
+      require('raftkv/unstorage').default({ base: 'unstorage', client });
       await client.close();
     }, 120000);`,
   });

@@ -12,7 +12,7 @@ export function createStores(lib: Library, store: RaftkvClient) {
     lib,
     store,
     sessions: lib.sessionStore(store),
-    limiter: lib.rateLimitStore(store),
+    limiter: lib.rateLimitStore(store, { prefix: 'limit:' }),
     keyv: lib.keyvStore(store),
     storage: lib.unstorageDriver({ client: store }),
   };

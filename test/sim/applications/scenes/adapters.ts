@@ -14,7 +14,7 @@ const NAMES = ['a b', 'a%20b', 'a\r\n', 'dir:1', 'k'.repeat(240), `${LONG_NAME}:
 const storedKeys = ({ other }: Scene) => collect(other.keys(''));
 
 function openLimiter(client: Client, windowMs: number) {
-  const limiter = rateLimitStore(client);
+  const limiter = rateLimitStore(client, { prefix: 'limit:' });
   limiter.init?.({ windowMs } as Options);
   return limiter;
 }
@@ -44,7 +44,7 @@ export const adapterScripts: Scripts = {
     await Promise.all([mine.increment('a'), mine.increment('b'), mine.increment('b'), mine.decrement('c')]);
     await mine.decrement('b');
     s.equal('the hits', [(await mine.get?.('b'))?.totalHits, await mine.get?.('d')], [1, undefined]);
-    s.between('the TTL after an early decrement', (await s.ttlOf('limit:%/60000:c')) ?? 0, 59, 60);
+    s.between('the TTL after an early decrement', (await s.ttlOf('limit:c')) ?? 0, 59, 60);
     await s.sleep(500);
     await s.random.pick([mine, theirs]).resetKey('a');
     const { totalHits, resetTime } = await mine.increment('a');
@@ -52,7 +52,7 @@ export const adapterScripts: Scripts = {
     s.between('the new window', Number(resetTime) - Date.now(), 59_900, 61_000);
     await Promise.all([mine.resetAll?.(), s.other.set('limits', '1')]);
     s.equal('the keys', await storedKeys(s), ['limits']);
-    s.equal('the prefix', mine.prefix, `${s.keyPrefix}limit:%/60000:`);
+    s.equal('the prefix', mine.prefix, `${s.keyPrefix}limit:`);
   },
 
   async 'Keyv stores, lists and clears one namespace'(s) {
@@ -75,19 +75,21 @@ export const adapterScripts: Scripts = {
     s.equal('what is left', await storedKeys(s), []);
   },
 
-  async 'Keyv instances can share a store, and invalid options and keys are rejected'(s) {
+  async 'a second namespace on a Keyv store, and invalid options and keys are rejected'(s) {
     const { client } = s;
     const store = keyvStore(client);
-    const [first] = ['a', 'b'].map((namespace) => new Keyv({ store, namespace }));
-    await first?.set('1', 1);
+    await new Keyv({ store, namespace: 'a' }).set('1', 1);
     s.equal('the keys', await storedKeys(s), ['keyv:a:1']);
     const calls = [
+      () => new Keyv({ store, namespace: 'b' }),
+      () => rateLimitStore(client),
+      () => raftkvDriver({ client }),
       () => new Keyv({ store: keyvStore(client, { namespace: 'a' }), namespace: 'b' }),
       () => keyvStore(client, { prefix: 'p'.repeat(201 - s.keyPrefix.length) }),
       () => store.set({} as string, '1'),
       () => raftkvDriver({ client, base: 'a', prefix: 'b' }),
-      () => raftkvDriver({ client, timeoutMs: 1 }),
-      () => rateLimitStore({} as Client),
+      () => raftkvDriver({ base: 'unstorage', client, timeoutMs: 1 }),
+      () => rateLimitStore({} as Client, { prefix: 'limit:' }),
     ];
     for (const [index, call] of calls.entries()) await s.ends(`call ${index}`, call, 'REQUEST_INVALID');
   },
@@ -150,7 +152,7 @@ export const adapterScripts: Scripts = {
   },
 
   async 'unstorage lists, clears and watches any names'(s) {
-    const driver = raftkvDriver({ client: s.client });
+    const driver = raftkvDriver({ base: 'unstorage', client: s.client });
     const changes: string[] = [];
     const checkChanges = async (event: string, names: readonly string[]) => {
       await s.sleep();

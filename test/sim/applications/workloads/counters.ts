@@ -41,7 +41,7 @@ export function counters(stage: Stage): Workload {
         else if (status === 'done') lowest += by;
       });
 
-      const limits = rateLimitStore(client);
+      const limits = rateLimitStore(client, { prefix: 'limit:' });
       limits.init?.({ windowMs: WINDOW_MS } as Options);
       app.loop(400, async () => {
         const visitor = random.pick(visitors);
