@@ -49,8 +49,11 @@ it.each([
     sed -i -E 's/"db-.:[0-9]+"/"${cluster.addresses[0]}"/g; s/"app"/"${USER}"/' app/${used}
     rm app/${unused}
     cp ../certs/ca.crt app; awk 1 ../certs/client.* >app/client.pem; echo ${PASSWORD} >app/password
-    raftkv lock --credentials app lock:a -- sh -c 'cd /; raftkv cli get a'`;
-  expect(await machine.run(script)).toEqual([0, 'x']);
+    raftkv lock --credentials app lock:a -- sh -c 'cd /; raftkv cli get a'
+    export RAFTKV_CONFIG=${cluster.operatorFile} RAFTKV_CREDENTIALS=app
+    raftkv lock lock:a -- sh -c 'cd /; raftkv cli get a'
+    echo wrong >app/password; raftkv cli get a`;
+  expect(await machine.run(script)).toEqual([65, expect.stringMatching(/^xx.*ACCESS_REFUSED/s)]);
 });
 
 it("uses a URL's login with the certificates of a configuration, also in the command of `lock`", async () => {
