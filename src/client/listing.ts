@@ -36,7 +36,7 @@ type RunRequest = (request: (scope?: CallScope) => Promise<Reply>) => Promise<Re
 
 /** The node's own limit. */
 export const PAGE_ITEMS_MAX = 1_000;
-const LIST_LAST_LINE_PATTERN = /^EN/;
+export const LIST_LAST_LINE_PATTERN = /^EN/;
 /** The flags that request the value, the client flags and the TTL, and base64 keys. */
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';

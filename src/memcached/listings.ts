@@ -1,4 +1,5 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import type { Argument, WaitRequest } from '../requests/arguments.ts';
 import { Command } from '../requests/commands.ts';
 import type { Output, ReplyItem } from '../requests/output.ts';
@@ -20,7 +21,7 @@ const NUL_BYTE = Buffer.alloc(1);
 
 /**
  * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I and W of `follow` and the L
- * of `list`. Returns what `RequestParser.parse` does.
+ * and K of `list`. Returns what `RequestParser.parse` does.
  */
 export function readListing(
   request: TextRequest,
@@ -37,6 +38,7 @@ export function readListing(
   /** The I of `follow`, or the L of `list`. */
   let number: number | null = null;
   let turn: WaitRequest | null | undefined;
+  const names: string[] = [];
   const numberFlag = command === Command.follow ? 'I' : 'L';
   for (let i = 2; i < tokens.count; i++) {
     const flag = buffer.toString('latin1', tokens.start(i), tokens.end(i));
@@ -52,6 +54,7 @@ export function readListing(
     if (letter === argument) value = flag.slice(1);
     else if (letter === numberFlag && NUMBER_PATTERN.test(flag.slice(1))) number = Number(flag.slice(1));
     else if (letter === 'W' && command === Command.follow) turn = parseWait(flag.slice(1));
+    else if (letter === 'K' && command === Command.list) names.push(flag.slice(1));
     else if (flag === 'l' && command === Command.list) shown += letter;
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
@@ -64,6 +67,13 @@ export function readListing(
   const after = argument === 'A' && value !== null ? parseKeyArgument(value, isEncoded) : EMPTY_KEY;
   if (key === null || after === null) return request.replyWith(BAD_KEY_ENCODING, consumed);
   if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.replyWith(BAD_LINE, consumed);
+  const namedKeys = [...new Set(names)].map((name) => parseKeyArgument(name, isEncoded) ?? EMPTY_KEY);
+  const [firstKey] = namedKeys;
+  // `Tokens` drops the fields of a line that has many more.
+  const isNamingValid =
+    names.length <= TRANSACTION_COMMANDS_MAX && key.length === 0 && value === null && !shown.includes('l');
+  if (firstKey && !(isNamingValid && namedKeys.every(({ length }) => length > 0 && length <= KEY_BYTES_MAX)))
+    return request.replyWith(BAD_LINE, consumed);
   // The smallest key that sorts after `after`.
   const from = after.length === 0 ? after : Buffer.concat([after, NUL_BYTE]);
   request.listingFlags = shown;
@@ -74,6 +84,7 @@ export function readListing(
     isExact,
     from,
     position,
+    ...(firstKey && { key: firstKey, isExact: true, namedKeys }),
     ...(turn && { turn }),
     ...(shown.includes('l') && { isLocksOnly: true }),
     ...(number !== null && (numberFlag === 'I' ? { id: number } : { itemsMax: number })),

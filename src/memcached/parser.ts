@@ -42,8 +42,9 @@ import { hasNewline, readCount, readSeconds, readUint32, skipPlus, skipSpaces, s
  * everything that depends only on the request, including syntax errors. The server does whatever needs the store.
  */
 
-/** memcached's limit on the length of a line, except for `get` and `gets`. A longer one closes the connection. */
+/** memcached's limit on the length of a line, except for reads of many keys. A longer one closes the connection. */
 export const LINE_BYTES_MAX = 2048;
+const MULTI_KEY_LINE_STARTS = ['get ', 'gets ', 'list * '];
 
 /** The streams of `watch` in memcached. Most of them have nothing to report here. */
 const WATCH_STREAMS: readonly string[] = [
@@ -113,7 +114,7 @@ export class RequestParser extends TextRequest {
 
   #isTooLong(buffer: Buffer, start: number, end: number): boolean {
     const first = skipSpaces(buffer, start, end);
-    const multiGet = startsWith(buffer, first, end, 'get ') || startsWith(buffer, first, end, 'gets ');
+    const multiGet = MULTI_KEY_LINE_STARTS.some((text) => startsWith(buffer, first, end, text));
     return !multiGet || end - start > this.limits.multiGetLineBytesMax;
   }
 

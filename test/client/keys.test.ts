@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { keyPart, lock, RaftkvError } from '../../src/library/main.ts';
 import { awaitWaiters } from '../coordination/support.ts';
+import { connectPatiently } from '../support/client-port.ts';
+import { fakeNode } from './fake-node.ts';
 import { storeRawKeys } from './raw-keys.ts';
 import { collect, newStore } from './support.ts';
 
@@ -73,6 +75,38 @@ describe.each(['', 'ä:'])('a listed key under the keyPrefix %j', (keyPrefix) =>
     expect(await forAll(async (key) => store.delete(key, (await store.getItem(key))?.unique ?? ''))).not.toContain(
       false,
     );
+  });
+});
+
+describe('getMany of keys with spaces', () => {
+  it('reads them before later writes', async () => {
+    const { store, port } = await newStore({ longWorkMs: 0 });
+    const keys = Array.from({ length: 1000 }, (_, i) => (i % 2 === 0 ? `city ${i}` : `city${i}`));
+    await storeRawKeys(port, keys);
+    const [found] = await Promise.all([store.getMany(keys), store.delete('city 998')]);
+    expect([...found]).toEqual(keys.map((key, i) => [key, `${i}`]));
+  });
+
+  it('continues beyond the bounds of a snapshot', async () => {
+    const { store, port } = await newStore();
+    const large = ['a', 'b', 'c', 'd'];
+    const small = Array.from({ length: 1500 }, (_, i) => `city ${i}`);
+    await storeRawKeys(port, small);
+    for (const key of large) await store.set(key, 'x'.repeat(700_000));
+    expect([...(await store.getMany([...large, 'not there', ...small])).keys()]).toEqual([...large, ...small]);
+  });
+
+  it('reads them separately from a 2.0.0 node, without sending a line that would close the connection', async () => {
+    const node = await fakeNode((socket, text) => {
+      for (const line of text.trimEnd().split('\r\n')) {
+        if (line.length > 2048) socket.destroy();
+        else socket.write(line.startsWith('list') ? 'CLIENT_ERROR invalid flag\r\n' : 'VA 1 f0 t-1 c1\r\nx\r\n');
+      }
+    });
+    const store = connectPatiently({ nodes: [node.address] });
+    onTestFinished(() => store.close());
+    const keys = Array.from({ length: 200 }, (_, i) => `city ${i}`);
+    expect([...(await store.getMany(keys))]).toEqual(keys.map((key) => [key, 'x']));
   });
 });
 

@@ -72,7 +72,8 @@ export const TEXT_REQUESTS: Readonly<Record<keyof typeof Command, (target: Targe
   metaDelete: ({ key }) => [...meta('md', key, 'q'), ...meta('md', key, 'I T100'), `md ${key} x`],
   metaArithmetic: ({ key }) => [...meta('ma', key, 'v'), ...meta('ma', key, 'N100 J5')],
   metaDebug: ({ key }) => [`me ${key}`, `me ${base64(key)} b`],
-  list: ({ prefix, key }) => listings('list', prefix, key).concat(`list shop: v A${OWN}`, 'list shop: v Aa'),
+  list: ({ prefix, key }) =>
+    listings('list', prefix, key).concat(`list shop: v A${OWN}`, 'list shop: v Aa', `list * v K${OWN} K${key}`),
   follow: ({ prefix, key }) =>
     listings('follow', prefix, key).concat(`follow ${prefix} v P01234567-1`, `follow ${prefix} v I1`),
   current: () => ['follow shop: v\r\nmn'],

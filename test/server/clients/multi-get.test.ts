@@ -1,7 +1,9 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { newStore } from '../../client/support.ts';
+import { connectPatiently, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { serveFakeSockets } from '../../support/fake-socket.ts';
+import { ask } from '../../support/http-client.ts';
 import { turn } from '../../support/text-client.ts';
 
 const keysOf = (count: number) => Array.from({ length: count }, (_, i) => `key${i}`);
@@ -62,7 +64,44 @@ describe('a multi-get', () => {
   });
 });
 
+it.each(['list a Ka', 'list * K', 'list * Ka Aa', 'list * l Ka', 'list * b K!', `list *${' Ka'.repeat(1100)}`])(
+  'rejects a listing of named keys that is malformed (%#)',
+  async (line) => {
+    const client = serveFakeSockets().connect();
+    client.send(`${line}\r\n`);
+    expect(await client.reply('\r\n')).toMatch(/^CLIENT_ERROR/);
+  },
+);
+
 describe('getMany', () => {
+  it('reads keys with spaces from the same moment as the others', async () => {
+    const replica = new FakeReplica({ longWorkMs: 0 });
+    const http = { host: '127.0.0.1', port: 0, ownHost: 'localhost', origins: [] };
+    const { server, port } = await serveStore({}, replica, { http });
+    const store = connectPatiently({ nodes: [`127.0.0.1:${port}`] });
+    onTestFinished(() => store.close());
+    const keys = keysOf(1000).map((key, i) => (i % 2 === 0 ? key : `a ${key}`));
+    const writeAll = (round: number) => {
+      const operations = keys.map((key) => ({ op: 'set', key, value: `${round}`.repeat(900) }));
+      return ask(server.httpPort ?? 0, 'POST /transactions', { body: JSON.stringify({ operations }) });
+    };
+    await writeAll(0);
+    replica.hold = true;
+    const writing = writeAll(1);
+    while (replica.pendingWrites === 0) await turn();
+    // The transaction is applied at the first pause after the node has begun to read the values.
+    const lookups = [vi.spyOn(replica, 'get'), vi.spyOn(replica.view.store, 'find')];
+    const reading = store.getMany(keys);
+    while (lookups.every(({ mock }) => mock.calls.length < 10)) {
+      await turn();
+      replica.deliverReads();
+      await Promise.resolve();
+    }
+    replica.release();
+    const [found] = await Promise.all([reading, writing]);
+    expect({ keys: found.size, versions: new Set(found.values()).size }).toEqual({ keys: 1000, versions: 1 });
+  });
+
   it('never sees a part of the largest transaction', async () => {
     const { store, newClient } = await newStore({ longWorkMs: 0 });
     const keys = keysOf(1000);
