@@ -17,28 +17,17 @@ const NODE_TIMEOUT_MS = 3_000;
 /** @param onSession receives the name of each client session, which is empty if the cluster offers none */
 export function connectNodes(nodes: readonly ServerAccess[], onSession?: (session: string) => void): GracefulSender {
   return createSender({
-    ...senderSettingsOf(nodes, TARGET_TIMEOUT_MS),
-    hasSession: true,
-    ...(onSession && { onSession }),
-  });
-}
-
-/** Opens no client session, which would be a write. */
-export function connectForReads(nodes: readonly ServerAccess[], timeoutMs: number): GracefulSender {
-  return createSender({ ...senderSettingsOf(nodes, timeoutMs), hasSession: false });
-}
-
-function senderSettingsOf(nodes: readonly ServerAccess[], timeoutMs: number) {
-  return {
     nodes: nodes.map(({ address }) => address),
     ...credentialSettingsOf(nodes),
-    timeoutMs,
+    timeoutMs: TARGET_TIMEOUT_MS,
     nodeTimeoutMs: NODE_TIMEOUT_MS,
     clock: systemClock,
     random: systemRandom,
+    hasSession: true,
+    ...(onSession && { onSession }),
     dial: createVerifyingDial(nodes),
     isOperator: true,
-  };
+  });
 }
 
 /**

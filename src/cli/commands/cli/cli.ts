@@ -96,12 +96,15 @@ async function followWithCommand(words: readonly string[], options: CliOptions):
 }
 
 async function runCommands(words: readonly string[], options: CliOptions, target: ClientTarget): Promise<number> {
-  const { client, base64Items, getFlags } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: true });
+  const { client, base64Items, listSender, getFlags } = await openClient(target, {
+    timeoutMs: TIMEOUT_MS,
+    isOperator: true,
+  });
   const { nodes, cluster, config } = target;
   const keys: StoreContext['keys'] = async (prefix, countMax, pattern) =>
     (await import('./keys.ts')).listKeys(nodes, prefix, countMax, pattern);
   const pages: StoreContext['pages'] = async function* (prefix) {
-    yield* (await import('./items.ts')).listItems(nodes, prefix, TIMEOUT_MS);
+    yield* (await import('./items.ts')).listItems(listSender, prefix);
   };
   const locks = async (prefix: string) => (await import('./locks.ts')).describeLocks(nodes, prefix);
   const transaction = new ShellTransaction(client);

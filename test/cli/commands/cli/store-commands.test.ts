@@ -23,7 +23,11 @@ import { serveScript } from '../copy/scripted-server.ts';
 
 async function newStore() {
   const { port } = await serveStore();
-  const { client, base64Items } = assembleClient({ nodes: [`127.0.0.1:${port}`] }, systemClock, systemRandom);
+  const { client, base64Items, listSender } = assembleClient(
+    { nodes: [`127.0.0.1:${port}`] },
+    systemClock,
+    systemRandom,
+  );
   onTestFinished(() => client.close());
   const address = { host: '127.0.0.1', port };
   const stopped = createServer().listen(0, address.host);
@@ -42,7 +46,7 @@ async function newStore() {
         ],
         prefix,
       ),
-    pages: (prefix) => listItems([{ address, tls: null, login: null }], prefix, 60_000),
+    pages: (prefix) => listItems(listSender, prefix),
     locks: async () => null,
     deletePrefix: () => Promise.reject(new Error('unexpected prefix deletion')),
     show() {},
