@@ -32,6 +32,7 @@ done
 
 cd "$here"
 export RAFTKV_CONFIG=cluster.json
+unset RAFTKV_URL RAFTKV_CREDENTIALS RAFTKV_PASSWORD
 raftkv bundle >/dev/null
 known=$(printf '%s\n' machines/*/units | cut -d/ -f2 | xargs)
 for host in ${hosts:=$known}; do
