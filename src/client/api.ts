@@ -279,8 +279,8 @@ export interface Client {
   /** Returns the value as bytes with its metadata, or null if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
   /**
-   * Returns the values that exist. The read is atomic for up to 100 keys whose values total at most 64 KiB, except
-   * that keys with spaces or line breaks are read separately.
+   * Returns the values that exist. Reads from one moment whatever one transaction can write: 1,000 keys, whose values
+   * total at most the item limit plus 64 KiB.
    */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   /** Stores the value, replacing any existing item. It never expires, unless `options` sets or keeps a TTL. */
