@@ -85,7 +85,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
   return {
     fullPrefix,
     keyOf,
-    isOverlong: (name) => nameInKey(keyOf(name)) === null,
+    isOverlong: (name) => DIGEST_SUFFIX.test(keyOf(name)),
     async get(name) {
       const key = keyOf(name);
       const item = await client.getItem(key);

@@ -292,6 +292,18 @@ describe('the start of a request', () => {
     await finishSlowRequest();
   });
 
+  it.each([
+    { idleMs: 29_000, writes: 1 },
+    { idleMs: 31_000, writes: 2 },
+  ])('makes a page view cost one read and $writes writes after $idleMs ms', async ({ idleMs, writes }) => {
+    const { replica, advance, request } = await newApp();
+    advance(idleMs);
+    [replica.reads, replica.proposals] = [0, []];
+    await request();
+    const sent = replica.proposals.filter((write) => !/session$/i.test(write));
+    expect({ reads: replica.reads, writes: sent.length }).toEqual({ reads: 1, writes });
+  });
+
   it('is not implied by get, load or reload, so polling a session does not keep it alive', async () => {
     const { store, advance, ttlOf } = await newClockedStore();
     await store.set('id', dataOf(MINUTE_MS));
