@@ -11,6 +11,8 @@ import { printable } from './printable.ts';
 export const FIRST_LEVEL = 4;
 /** The cluster level from which writes can have request IDs. */
 export const REQUEST_ID_LEVEL = 10;
+/** The peer protocol version from which nodes vote on logins and grants. */
+export const ACCESS_PROTOCOL = 11;
 
 interface VersionSupport {
   /** The range of peer protocol versions that the binary supports. */
@@ -26,7 +28,7 @@ interface VersionSupport {
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
   protocolMin: 10,
-  protocolMax: 10,
+  protocolMax: 11,
   logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10],
 };
 

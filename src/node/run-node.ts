@@ -132,6 +132,7 @@ async function assembleNode(assembly: NodeAssembly): Promise<RunningNode> {
   const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
   components.replica = opened;
+  secrets.access.replica = replica.access;
   const membership = () => {
     const { voters, learners } = replica.status();
     return { voters, members: [...voters, ...learners] };
@@ -180,7 +181,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     readiness: readiness.current,
     diskSpace: () => diskSpace(directory),
     capacityProblems: watchCapacity(assembly),
-    warnings: secrets.reloadWarnings,
+    warnings: () => [secrets.access.warning, ...secrets.reloadWarnings()].filter((warning) => warning !== ''),
   });
   const feed = new ClusterFeed({
     clock: systemClock,
@@ -211,7 +212,8 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     host: listenHost(node, 'admin'),
     port: node.adminPort,
     tls: secrets.tls.admin,
-    credentials: secrets.credentials,
+    credentials: secrets.access.credentials,
+    access: secrets.access,
     getWarnings: () => ({ memoryWarning: memoryWarningOf(config), httpWarning: assembly.httpWarning }),
   });
   closers.push(async () => feed.stop());
@@ -285,6 +287,7 @@ async function openStorageAndReplica(
       readBytes += bytes;
     }),
     clock: systemClock,
+    access: assembly.secrets.access,
     mayAct: isLocked,
     isLagging: () => assembly.stalls.isLagging,
     wasBusy: watchWorkload(() => transport?.stats().peers ?? []),
@@ -334,7 +337,8 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
     cluster: config.cluster,
     files: filesOf(assembly),
     members: () => advertiseMembers(replica.core.configurations.committed, config.nodes),
-    credentials: secrets.credentials,
+    credentials: secrets.access.credentials,
+    access: secrets.access,
     denials: assembly.denials,
     slowRequests,
     activeMs: () => performance.eventLoopUtilization().active,

@@ -4,14 +4,15 @@ import { readAuthFile, rereadAuthFile } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
-import { type Credential, type Credentials, createCredentials } from '../server/access/credentials.ts';
+import { ClusterAccess, type Login } from '../server/access/cluster-access.ts';
+import type { Credential } from '../server/access/credentials.ts';
+import { loginRightOf } from '../server/access/user-rights.ts';
 import { type FileLoader, type LoaderOptions, loadFiles } from './file-loader.ts';
 
 /** Loads a node's certificates, passwords and permissions, and reloads them when their files change. */
 
 export interface Secrets {
-  /** Null if the node has no `authFile`. */
-  readonly credentials: Credentials | null;
+  readonly access: ClusterAccess;
   /** Each is null if that port does not use TLS. */
   readonly tls: {
     readonly peers: TlsIdentity | null;
@@ -42,15 +43,15 @@ const DAY_MS = 24 * 3600 * 1000;
 export async function loadSecrets(config: Config, nodeId: number, options: LoaderOptions): Promise<Secrets> {
   const { logger, clock } = options;
   const { authFile, tls } = config;
-  const users = authFile === undefined ? null : await loadUsers(authFile, config, options);
+  const users = authFile === undefined ? null : await loadUsers(authFile, config, nodeId, options);
   const identity = tls === undefined ? null : await loadIdentity(tls, config, nodeId, options);
   return {
-    credentials: users?.credentials ?? null,
+    access: users?.access ?? new ClusterAccess(nodeId, null, logger),
     tls: tlsByPort(tls, identity?.content ?? null),
     reloadWarnings: () =>
       [...(users?.loaders ?? []), identity].flatMap((loader) => reloadWarning(nodeId, loader?.failure() ?? '')),
     watch(replaceIdentity) {
-      const refresh = async (isForced: boolean) => {
+      const refreshNow = async (isForced: boolean) => {
         await users?.refresh(isForced);
         const changed = await identity?.refresh(isForced);
         // TLS checks the dates of an intermediate trust anchor only when it is loaded; see base/trust-anchors.ts.
@@ -58,6 +59,12 @@ export async function loadSecrets(config: Config, nodeId: number, options: Loade
         if (toLoad) replaceIdentity(toLoad);
         if (!changed) return;
         logger.info({ cert: tls?.cert }, 'reloaded certificate and authority; new connections use them');
+      };
+      // A slow reload must not finish after a later one, and bring back what that has removed.
+      let lastRefresh = Promise.resolve();
+      const refresh = (isForced: boolean) => {
+        lastRefresh = lastRefresh.then(() => refreshNow(isForced));
+        return lastRefresh;
       };
       const stopPolling = repeat(clock, POLL_INTERVAL_MS, () => refresh(false));
       const stopWarning = identity === null ? () => {} : repeat(clock, DAY_MS, async () => identity.warnOfExpiry());
@@ -84,7 +91,7 @@ function reloadWarning(nodeId: number, failure: string): string[] {
  * The two files are reloaded independently, so that an invalid permissions file cannot keep a removed password valid.
  * The permissions are validated against the passwords, so they are also reloaded whenever those are.
  */
-async function loadUsers(authFile: string, config: Config, options: LoaderOptions) {
+async function loadUsers(authFile: string, config: Config, nodeId: number, options: LoaderOptions) {
   const { logger } = options;
   const { permissionsFile } = config;
   const logWarnings = <T extends { readonly warnings: readonly string[] }>(file: T): T => {
@@ -102,20 +109,32 @@ async function loadUsers(authFile: string, config: Config, options: LoaderOption
           return logWarnings(readPermissionsFile(permissionsFile, entries, config)).permissions;
         });
   let permissions = permissionsLoader?.content ?? null;
-  const credentials = createCredentials(entries, permissions);
+  let logins = await toLogins(entries, [], config.cluster);
+  const access = new ClusterAccess(nodeId, { logins, permissions }, logger);
   return {
-    credentials,
+    access,
     loaders: [passwordsLoader, permissionsLoader],
     async refresh(isForced: boolean): Promise<void> {
       const newEntries = await passwordsLoader.refresh(isForced);
       entries = newEntries ?? entries;
       const newPermissions = await permissionsLoader?.refresh(isForced || newEntries !== null);
       permissions = newPermissions ?? permissions;
-      if (newEntries || newPermissions) credentials.replace(entries, permissions);
+      if (newEntries) logins = await toLogins(newEntries, logins, config.cluster);
+      if (newEntries || newPermissions) access.reload({ logins, permissions });
       if (newEntries) logger.info({ authFile }, 'reloaded authFile');
       if (newPermissions) logger.info({ permissionsFile }, 'reloaded permissionsFile');
     },
   };
+}
+
+/** Derives one digest at a time, because each blocks a thread that the log needs. */
+async function toLogins(entries: readonly Credential[], known: readonly Login[], cluster: string): Promise<Login[]> {
+  const logins: Login[] = [];
+  for (const entry of entries) {
+    const login = known.find(({ user, password }) => user === entry.user && password === entry.password);
+    logins.push(login ?? { ...entry, right: await loginRightOf(entry, cluster) });
+  }
+  return logins;
 }
 
 interface IdentityLoader extends FileLoader<TlsIdentity> {

@@ -7,6 +7,7 @@ import type { Meta } from '../storage/meta.ts';
 import type { Snapshots } from '../storage/snapshots/types.ts';
 import type { Wal } from '../storage/wal/types.ts';
 import type { Transport } from '../transport/types.ts';
+import type { Rights } from './access/rights.ts';
 import type { ReplicaLimits } from './limits.ts';
 import type { ReplicaMetrics } from './metrics.ts';
 import type { ReplicaObserver } from './observer.ts';
@@ -32,6 +33,8 @@ export interface ReplicaContext {
   readonly wasBusy?: () => boolean;
   /** Whether this node has recently been short of CPU time. */
   readonly isLagging?: () => boolean;
+  /** If absent, the node needs no login. */
+  readonly access?: AccessSource | undefined;
   readonly scheduler: BackgroundScheduler;
   /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
@@ -60,6 +63,14 @@ export interface ReplicaContext {
   readonly onLeaving: (isLeaving: boolean) => void;
   /** Called once when the node is no longer a member. The process should log that and exit. */
   readonly onRemoved: () => void;
+}
+
+/** The node's logins and grants, on which the nodes vote; see `access/`. */
+export interface AccessSource {
+  /** What the node's files allow when the replica starts. */
+  readonly rights: Rights;
+  /** Called when the rights that no majority has withdrawn have changed. At first, they are all rights. */
+  onAgreed(rights: Rights): void;
 }
 
 /** The context with full access to every dependency, for the code that assembles and closes a replica. */

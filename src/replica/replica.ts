@@ -14,6 +14,7 @@ import type {
 } from '../raft/state/types.ts';
 import type { SnapshotInfo } from '../storage/snapshots/types.ts';
 import type { MissingPeer } from '../transport/connection-problems.ts';
+import type { Rights } from './access/rights.ts';
 import type { Failure } from './failure.ts';
 import type { LockWaiters } from './lock-waiters.ts';
 import type { StoreView } from './store-view.ts';
@@ -100,6 +101,16 @@ export interface Replica {
    * @throws RaftkvError BACKUP_INVALID if no snapshot can be taken
    */
   backup(options?: BackupOptions): Promise<Backup>;
+}
+
+/** The replica's part in withdrawing access (docs/internals/design/access.md). */
+export interface ReplicaAccess {
+  /** Reports what the node's files allow, after they were reloaded. */
+  setRights(rights: Rights): void;
+  /** False if the node may have missed a withdrawal. */
+  isConfirmed(): boolean;
+  /** Calls back once the node knows of every withdrawal before this call. It never calls back synchronously. */
+  confirm(completion: ReadCompletion): void;
 }
 
 export interface BackupOptions {

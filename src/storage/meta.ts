@@ -66,6 +66,16 @@ export interface MetaState {
   readonly onlyVoter: boolean | null;
   /** If the node took itself out of service because its state diverged from its peers', the reason; otherwise empty. */
   readonly divergence: string;
+  /** Absent in a cluster that has never had logins. */
+  readonly referenceNodes?: ReferenceNodes;
+}
+
+/** The nodes whose logins and grants matched the majority's (docs/internals/design/access.md). */
+export interface ReferenceNodes {
+  /** The term of the leader that named them. With `sequence`, it tells which of two is newer. */
+  readonly term: number;
+  readonly sequence: number;
+  readonly ids: readonly number[];
 }
 
 export interface Meta extends MetaState {

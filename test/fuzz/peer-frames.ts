@@ -26,7 +26,7 @@ interface Shape {
   /** The number of fields that `encodeMessage` writes. */
   readonly fields: number;
   readonly isLeaders?: true;
-  readonly payload?: 'entries' | 'batch' | 'configuration';
+  readonly payload?: 'entries' | 'batch' | 'configuration' | 'rights';
 }
 
 const SHAPES: Readonly<Record<PeerMessage['kind'], Shape>> = {
@@ -51,6 +51,8 @@ const SHAPES: Readonly<Record<PeerMessage['kind'], Shape>> = {
   latencyProbe: { fields: 1 },
   latencyReply: { fields: 5 },
   lock: { fields: 6 },
+  accessReport: { fields: 0, payload: 'rights' },
+  accessAgreement: { fields: 0, payload: 'rights' },
   sampleRequest: { fields: 0 },
   sampleReply: { fields: 0, payload: 'configuration' },
 };
@@ -103,6 +105,15 @@ export class PeerFrames {
     return random.chance(0.05) ? bytes.subarray(0, random.below(bytes.length)) : bytes;
   }
 
+  /** The fields of a message about access come with its rights, because the first is their length. */
+  #rights(target: Target): Buffer {
+    const json = Buffer.from(this.#random.pick(['[]', '[""]', '["b","a","ab"]', '[1]', '{}', '["a"']));
+    const fields = Buffer.alloc(4 * 8);
+    for (const [i, field] of [BigInt(json.length), this.#number(target), this.#number(target)].entries())
+      fields.writeBigUInt64LE(field, 8 * i);
+    return Buffer.concat([fields, json]);
+  }
+
   #number({ term, lastIndex, commitIndex }: Target): bigint {
     const random = this.#random;
     if (random.chance(0.3)) return random.pick(EDGES);
@@ -124,6 +135,7 @@ export class PeerFrames {
     const random = this.#random;
     if (payload === undefined) return random.chance(0.95) ? Buffer.alloc(0) : this.#noise();
     if (payload === 'configuration') return this.#configuration(target);
+    if (payload === 'rights') return this.#rights(target);
     if (payload === 'batch') return this.#batch(ENTRY_HEADER_BYTES, target);
     const entries = Array.from({ length: random.below(4) }, (_, i) => {
       const kind = random.pick(ENTRY_KINDS);

@@ -65,26 +65,32 @@ describe('the secrets of a node', () => {
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const config = { ...base, authFile };
     const secrets = await loadSecrets(config, 1, options);
-    const ada = secrets.credentials?.authenticate('ada', 'secret');
+    const ada = secrets.access.credentials?.authenticate('ada', 'secret');
     const watcher = secrets.watch(() => {});
     writeFileSync(authFile, text);
     await look();
     watcher.stop();
     expect(ada).toMatchObject({ isRevoked });
-    expect(secrets.credentials?.authenticate('ada', 'secret')).toBe(isRevoked ? null : ada);
+    expect(secrets.access.credentials?.authenticate('ada', 'secret')).toBe(isRevoked ? null : ada);
     expect(logged.map(({ message }) => message)).toContainEqual(expect.stringContaining(log));
     await expect(loadSecrets(config, 1, options)).rejects.toMatchObject({ code: 'AUTH_FILE_INVALID' });
   });
 
   it('are empty if the configuration names none', async () => {
-    const { credentials, tls } = await loadSecrets(base, 1, options);
+    const {
+      access: { credentials },
+      tls,
+    } = await loadSecrets(base, 1, options);
     expect({ credentials, tls }).toEqual({ credentials: null, tls: { peers: null, clients: null, admin: null } });
   });
 
   it('are required on each port as configured', async () => {
     const identity = await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { credentials, tls } = await loadSecrets(secured(), 1, options);
+    const {
+      access: { credentials },
+      tls,
+    } = await loadSecrets(secured(), 1, options);
     expect(credentials?.authenticate('ada', 'secret')?.name).toBe('ada');
     expect(tls).toEqual({
       peers: identity,
@@ -100,7 +106,10 @@ describe('the secrets of a node', () => {
   it('are reloaded file by file, and kept if a file is invalid', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { credentials, watch } = await loadSecrets(secured(), 1, options);
+    const {
+      access: { credentials },
+      watch,
+    } = await loadSecrets(secured(), 1, options);
     const replaced: TlsIdentity[] = [];
     const { reload } = watch((identity) => replaced.push(identity));
     const other = await writeIdentity();
@@ -137,7 +146,10 @@ describe('the secrets of a node', () => {
       writeFileSync(permissionsFile, JSON.stringify({ users: { ada: { admin: 'full' }, bob: { read } } }));
     grant(['a']);
     writeFileSync(authFile, 'ada:secret\nbob:old\nbob:new\n', { mode: 0o600 });
-    const { credentials, watch } = await loadSecrets({ ...base, authFile, permissionsFile }, 1, options);
+    const {
+      access: { credentials },
+      watch,
+    } = await loadSecrets({ ...base, authFile, permissionsFile }, 1, options);
     const [old, bob] = ['old', 'new'].map((password) => credentials?.authenticate('bob', password));
     const readable = () => bob?.grants?.read.prefixes.map(String);
     const { stop } = watch(() => {});
@@ -159,7 +171,10 @@ describe('the secrets of a node', () => {
   it('are reloaded only when their files have changed', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { credentials, watch } = await loadSecrets(secured(), 1, options);
+    const {
+      access: { credentials },
+      watch,
+    } = await loadSecrets(secured(), 1, options);
     // Changed between the initial load and the first poll.
     const second = await writeIdentity();
     const replaced: TlsIdentity[] = [];

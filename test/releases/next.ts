@@ -15,7 +15,7 @@ import { copyTree } from '../support/copy-tree.ts';
  * - a new cluster level, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 11;
+export const NEXT_VERSION = 12;
 /** The output of `raftkv --version`: the next minor version. */
 const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${Number(minor) + 1}.0`);
 
@@ -78,7 +78,7 @@ const message: readonly Change[] = [
     file: 'replica/peers/wire.ts',
     find: 'sampleRequest: {',
     replace:
-      "greeting: { code: 24, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
+      "greeting: { code: 99, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
   },
   {
     file: 'replica/peers/peer-guard.ts',

@@ -4,6 +4,7 @@ import { Op } from '../../src/kv/operations/operations.ts';
 import type { NodeAddress } from '../../src/raft/state/types.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
 import { openReplica } from '../../src/replica/assembly/open-replica.ts';
+import type { AccessSource } from '../../src/replica/context.ts';
 import type { ReplicaLimits } from '../../src/replica/limits.ts';
 import type { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import { MESSAGE_KIND_CODES } from '../../src/replica/peers/wire.ts';
@@ -320,6 +321,8 @@ export interface ClusterOptions {
   readonly limits?: Partial<ReplicaLimits>;
   /** The logger shared by all nodes. */
   readonly logger?: Logger;
+  /** Called at each start of a node. */
+  readonly accessOf?: (id: number) => AccessSource | undefined;
 }
 
 /** A disk whose operations can be stalled. */
@@ -379,7 +382,14 @@ export class Cluster {
   private readonly options: Required<ClusterOptions>;
 
   private constructor(options: ClusterOptions) {
-    this.options = { nodes: 3, hasFreshAddresses: false, limits: {}, logger: silentLogger, ...options };
+    this.options = {
+      nodes: 3,
+      hasFreshAddresses: false,
+      limits: {},
+      logger: silentLogger,
+      accessOf: () => undefined,
+      ...options,
+    };
   }
 
   /** Creates a cluster without starting any node. */
@@ -557,6 +567,7 @@ export class Cluster {
       disk,
       clock,
       mayAct: () => true,
+      access: this.options.accessOf(id),
       random: () => share,
       logger: this.options.logger,
       createTransport: (_incarnation, clusterId) => this.transportOf(id, clusterId),

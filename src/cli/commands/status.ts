@@ -195,8 +195,8 @@ function healthProblemsOf(
 }
 
 /**
- * Each node enforces its own copy of the files, so a client's access would depend on the node that it reaches. This is
- * not a health problem, because a rolling restart that changes the files waits for `--strict` after each node.
+ * Names the groups of nodes whose files differ. A node that differs from the majority in a login or a grant reports
+ * that itself, as a health problem.
  */
 function findAccessDifferences(reports: readonly NodeReport[]): string[] {
   const describe = (subject: 'users' | 'passwords' | 'permissions', setting: string) => {

@@ -1,3 +1,5 @@
+import { AccessAgreement } from '../access/agreement.ts';
+import { LeaderContact } from '../access/contact.ts';
 import { LevelUpgrader } from '../admin/level-upgrader.ts';
 import { MemberRequests } from '../admin/member-requests.ts';
 import { StateCheck, takeOutOfService } from '../admin/state-check.ts';
@@ -77,6 +79,8 @@ export function createComponents(context: MutableContext, loop: Loop, bytesSince
     peers,
     metaWriter,
     membership: new Membership(context, loop, { connectedPeers, peers, bootstrap, metaWriter }),
+    access: new AccessAgreement(context, loop, metaWriter),
+    contact: new LeaderContact(context, loop, reads),
     removal: new RemovalDetector(context, loop),
     memberRequests: new MemberRequests(context, loop),
     levels: new LevelUpgrader(context, loop),

@@ -16,6 +16,7 @@ import type {
   MembersView,
   ReadCompletion,
   Replica,
+  ReplicaAccess,
   ReplicaStatus,
   WriteCompletion,
 } from '../replica.ts';
@@ -55,6 +56,7 @@ export class NodeReplica implements Replica {
   readonly scheduler: BackgroundScheduler;
   /** Collects status samples from peers for the live page. */
   readonly monitor: PeerMonitor;
+  readonly access: ReplicaAccess;
   /** Duration of one Raft tick. */
   readonly tickMs: number;
   /** The callbacks that the transport invokes. */
@@ -80,10 +82,15 @@ export class NodeReplica implements Replica {
     const effectHandler = new EffectHandler(context, this.#loop, this.#components);
     this.peerEvents = new PeerEvents(context, this.#loop, this.#components);
     this.logExport = createLogExport(context, this.#loop);
-    const { view, monitor, writes } = this.#components;
+    const { view, monitor, writes, access, contact } = this.#components;
     this.view = view;
     this.lockWaiters = this.#components.locks.waiters;
     this.monitor = monitor;
+    this.access = {
+      setRights: (rights) => this.#loop.run(() => access.setRights(rights)),
+      isConfirmed: () => contact.isConfirmed(),
+      confirm: (completion) => contact.confirm(completion),
+    };
     if (observer === undefined) return;
     this.observeSteps(observer);
     observer.onOpened({ core: raft.core, stateMachine, wal, incarnation, batches: writes.batches });

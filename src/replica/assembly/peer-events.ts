@@ -26,7 +26,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, peers, stateCheck, monitor, prober, locks } = this.#components;
+    const { proposals, membership, peers, stateCheck, monitor, prober, locks, access } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
@@ -50,6 +50,10 @@ export class PeerEvents implements TransportEvents {
         return;
       case 'lock':
         locks.receive(peer, message);
+        return;
+      case 'accessReport':
+      case 'accessAgreement':
+        access.receive(peer, message);
         return;
       default:
         this.#receiveForCore(message);

@@ -1,6 +1,8 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { LatencyReport } from '../../placement/slow-nodes.ts';
 import type { Configuration, HeartbeatReply, LifecycleStatus, Message, NodeId } from '../../raft/state/types.ts';
+import type { ReferenceNodes } from '../../storage/meta.ts';
+import type { Rights } from '../access/rights.ts';
 
 /**
  * The messages exchanged between peers; `wire.ts` defines their encoding. Sender and receiver are implied by the
@@ -117,6 +119,19 @@ export function lockMessage(step: LockMessage['step'], fields: Partial<LockMessa
   return { kind: 'lock', step, key, id, waitedMs, turnMs, hasLostTurn, length };
 }
 
+/**
+ * What the sender's files allow or, from the leader, what no majority has withdrawn; see `AccessAgreement`. Both have
+ * the newest reference nodes that the sender knows.
+ */
+interface AccessMessageOf<Kind> {
+  readonly kind: Kind;
+  readonly term: number;
+  readonly rights: Rights;
+  readonly reference: ReferenceNodes;
+}
+
+export type AccessMessage = AccessMessageOf<'accessReport'> | AccessMessageOf<'accessAgreement'>;
+
 /** The messages that the Raft core handles. */
 export type CoreMessage = Exclude<Message, HeartbeatReply> | TimedHeartbeatReply;
 
@@ -129,6 +144,7 @@ export type PeerMessage =
   | LatencyProbe
   | LatencyReply
   | LockMessage
+  | AccessMessage
   | SampleRequest
   | SampleReply;
 

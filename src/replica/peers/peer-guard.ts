@@ -64,6 +64,12 @@ export class PeerGuard {
       case 'membersNews':
         this.#checkClusterId(from, message.configuration);
         break;
+      case 'accessReport':
+      case 'accessAgreement':
+        // Reference nodes of a term that no leader reaches could never be replaced.
+        if (message.reference.term > this.#core.term + TERMS_AHEAD_MAX)
+          throw invalidMessageError(from, `names reference nodes of term ${message.reference.term}`);
+        break;
       case 'lifecycle':
       case 'stateDigest':
       case 'sampleRequest':

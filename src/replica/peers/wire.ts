@@ -17,8 +17,9 @@ import {
   type PreVoteReply,
   type VoteReply,
 } from '../../raft/state/types.ts';
+import { type Rights, toRights } from '../access/rights.ts';
 import type { ReplicaContext } from '../context.ts';
-import { invalidMessageError, LOCK_STEPS, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
+import { type AccessMessage, invalidMessageError, LOCK_STEPS, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
  * Encodes and decodes peer messages (`messages.ts`), one per transport frame. All integers are little-endian, and every
@@ -329,7 +330,26 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
       return { kind: 'lock', step, key, hasLostTurn: frame.booleanFlag, ...numbers };
     },
   },
+  accessReport: accessCodec('accessReport', 24),
+  accessAgreement: accessCodec('accessAgreement', 25),
 };
+
+/** The rights follow the numeric fields, as a JSON array. */
+function accessCodec<K extends AccessMessage['kind']>(kind: K, code: number) {
+  return {
+    code,
+    encode({ term, rights, reference }: AccessMessage) {
+      const json = Buffer.from(JSON.stringify(rights));
+      const { ids } = reference;
+      return [encodeHeader(0, term, [json.length, reference.term, reference.sequence, ids.length, ...ids]), json];
+    },
+    decode(frame: MessageReader) {
+      const reference = { term: frame.numericField(1), sequence: frame.numericField(2), ids: readNodeIds(frame, 3) };
+      const rights = readRights(frame, numericFieldOffset(4 + reference.ids.length), frame.numericField(0));
+      return { kind, term: frame.term, rights, reference };
+    },
+  };
+}
 
 function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: number) {
   return {
@@ -463,6 +483,16 @@ function readEntries(
   const last = entries.at(-1);
   if (last !== undefined) cacheSuffixChecksum(last.bytes, bytes);
   return entries;
+}
+
+function readRights({ bytes, from }: MessageReader, start: number, length: number): Rights {
+  try {
+    const rights: unknown = JSON.parse(bytes.toString('utf8', start, start + length));
+    if (Array.isArray(rights) && rights.every((right) => typeof right === 'string')) return toRights(rights);
+  } catch {
+    // Reported below.
+  }
+  throw invalidMessageError(from, 'has invalid rights');
 }
 
 function readDigest(frame: MessageReader): string {

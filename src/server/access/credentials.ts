@@ -11,16 +11,26 @@ export interface Credential {
 }
 
 /** The user whose grants apply to clients that have not logged in. */
-const ANONYMOUS = 'anonymous';
+export const ANONYMOUS = 'anonymous';
 
 /** An authenticated user. There is one object per user and password, and a reload updates it in place. */
 export interface User {
   readonly name: string;
-  /** Null without a permissions file: the user may do everything. */
+  /** Null if the user may do everything, as without a permissions file. */
   grants: Grants | null;
   /** Whether the user or the password has been removed. */
   isRevoked: boolean;
 }
+
+/** What the majority of the nodes leaves of this node's files. */
+interface AccessLimit {
+  allowsLogin(login: Credential): boolean;
+  readonly allowsAnonymous: boolean;
+  /** Returns null if the user keeps all grants. */
+  narrowGrants(name: string): Grants | null;
+}
+
+const NO_LIMIT: AccessLimit = { allowsLogin: () => true, allowsAnonymous: true, narrowGrants: () => null };
 
 export type Credentials = ReturnType<typeof createCredentials>;
 
@@ -48,21 +58,23 @@ export function createCredentials(
     authenticate: (user: string, password: string): User | null => byDigest.get(digestOf(user, password)) ?? null,
     /** @param user a latin1 string */
     hasUser: (user: string): boolean => names.has(user),
-    /** Replaces all users and grants. A login that is no longer listed is revoked. */
-    replace(entries: readonly Credential[], permissions: Permissions | null = null): void {
+    /** Replaces all users and grants. A login that is no longer listed or allowed is revoked. */
+    replace(entries: readonly Credential[], permissions: Permissions | null = null, limit = NO_LIMIT): void {
       const previous = [...byDigest.values(), credentials.anonymous];
       const update = (known: User | null | undefined, name: string): User => {
-        const grants = permissions && new Grants(permissions.users.get(name) ?? NO_PERMISSIONS, permissions.enforce);
+        const listed = permissions && new Grants(permissions.users.get(name) ?? NO_PERMISSIONS, permissions.enforce);
+        const grants = limit.narrowGrants(name) ?? listed;
         return Object.assign(known ?? { name, isRevoked: false }, { grants });
       };
       byDigest = new Map(
-        entries.map(({ user, password }) => {
+        entries.filter(limit.allowsLogin).map(({ user, password }) => {
           const digest = digestOf(user, password);
           return [digest, update(byDigest.get(digest), Buffer.from(user, 'latin1').toString())];
         }),
       );
       names = new Set(entries.map(({ user }) => user));
-      credentials.anonymous = permissions?.users.has(ANONYMOUS) ? update(credentials.anonymous, ANONYMOUS) : null;
+      const hasAnonymous = permissions?.users.has(ANONYMOUS) && limit.allowsAnonymous;
+      credentials.anonymous = hasAnonymous ? update(credentials.anonymous, ANONYMOUS) : null;
       credentials.permissions = permissions;
       credentials.fingerprints = createFingerprints(entries, permissions);
       const current = new Set([...byDigest.values(), credentials.anonymous]);
@@ -97,5 +109,5 @@ export function parseBasicAuth(header: string): Credential | null {
 /** The same for an unknown user and a wrong password, so that it reveals no usernames. */
 export const WRONG_LOGIN = {
   error: 'the username or password is wrong',
-  remedy: "Compare them with this node's authFile. If the password comes from a file, remove its trailing newline.",
+  remedy: "Compare them with the authFile, on this node and on the majority. If the password comes from a file, remove its trailing newline.",
 } as const;

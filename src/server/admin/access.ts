@@ -7,6 +7,7 @@ import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import { printable } from '../../base/printable.ts';
 import type { PortTlsOptions } from '../../base/tls.ts';
 import { checkSelection } from '../access/authorization.ts';
+import type { ClusterAccess } from '../access/cluster-access.ts';
 import { authenticateHeader, type Credentials, parseBasicAuth, WRONG_LOGIN } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
 import type { Grants } from '../access/grants.ts';
@@ -45,6 +46,7 @@ interface AccessOptions {
   readonly tls: PortTlsOptions | null;
   /** The users of the client port, who may also use this port if it does not check certificates. */
   readonly credentials: Credentials | null;
+  readonly access?: ClusterAccess | undefined;
   readonly denials: Denials;
 }
 
@@ -56,7 +58,7 @@ interface AccessOptions {
  *                     certificates, an operator certificate is required, and allows everything. Otherwise a password is
  *                     required if any are configured, and its user needs the route's permission.
  */
-export function createAccessCheck({ cluster, host, tls, credentials, denials }: AccessOptions): CheckAccess {
+export function createAccessCheck({ cluster, host, tls, credentials, access, denials }: AccessOptions): CheckAccess {
   const requiresCertificate = tls !== null && tls.clientCertificates !== 'none';
   return (request, response, permission) => {
     const { headers } = request;
@@ -75,8 +77,15 @@ export function createAccessCheck({ cluster, host, tls, credentials, denials }: 
       if (!isOperatorCertificate(certificate?.subjectaltname, cluster)) return operatorCertificateRequired(cluster);
       return { ...unidentifiedCaller(request), user: `certificate:${certificate?.subject?.CN ?? ''}`, isAdmin: true };
     }
-    if (credentials === null) return unidentifiedCaller(request);
-    return checkUser(request, response, permission, credentials, denials);
+    if (credentials !== null) return checkUser(request, response, permission, credentials, denials);
+    if (access === undefined || permission === 'monitor') return unidentifiedCaller(request);
+    if (access.refusesAdministration) return AUTH_FILE_MISSING;
+    untilClosed(
+      request,
+      response,
+      access.onRefusing(() => access.refusesAdministration && response.destroy()),
+    );
+    return unidentifiedCaller(request);
   };
 }
 
@@ -93,6 +102,11 @@ const LOGIN_REQUIRED: AdminResponse = {
   headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' },
 };
 const LOGIN_WRONG: AdminResponse = { ...LOGIN_REQUIRED, ...errorResponse(401, WRONG_LOGIN.error, WRONG_LOGIN.remedy) };
+const AUTH_FILE_MISSING = errorResponse(
+  503,
+  'this node cannot check a login, although the majority of the nodes requires one',
+  'Use another node. Give this one the current cluster.json and its files, and restart it.',
+);
 
 function checkUser(
   request: IncomingMessage,
@@ -121,6 +135,11 @@ function checkUser(
   const stopListening = credentials.onGrantsChanged(() => {
     if (user.isRevoked || authorize() !== null) response.destroy();
   });
+  untilClosed(request, response, stopListening);
+  return { user: user.name, client, isAdmin: !isAnonymous && user.grants?.admin !== false };
+}
+
+function untilClosed(request: IncomingMessage, response: ServerResponse, stopListening: () => void): void {
   // The response to a pipelined request that never got its turn does not emit `close`.
   const release = () => {
     stopListening();
@@ -128,7 +147,6 @@ function checkUser(
   };
   response.once('close', release);
   request.socket.setMaxListeners(0).once('close', release);
-  return { user: user.name, client, isAdmin: !isAnonymous && user.grants?.admin !== false };
 }
 
 function checkGrants(grants: Grants, permission: AdminPermission, target: string): MissingPermission | null {

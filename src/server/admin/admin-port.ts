@@ -15,6 +15,7 @@ import {
 } from '../../base/tls.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { LogExport } from '../../replica/snapshots/log-export.ts';
+import type { ClusterAccess } from '../access/cluster-access.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
@@ -120,6 +121,8 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly tls?: PortTlsOptions | null;
   /** Users for HTTP Basic authentication; see `createAccessCheck`. If null or omitted, no password is required. */
   readonly credentials?: Credentials | null;
+  /** Says whether a node without `credentials` may serve data. */
+  readonly access?: ClusterAccess;
   /** Records denied requests, together with those of the client port. */
   readonly denials?: Denials;
   readonly stalls?: StallDetector;
@@ -169,10 +172,10 @@ interface Route {
 
 /** Starts the admin server. Rejects with PORT_UNAVAILABLE if it cannot listen on the port. */
 export function openAdminPort(options: AdminPortOptions): Promise<AdminPort> {
-  const { identity, listedNodes, tls = null, credentials = null } = options;
+  const { identity, listedNodes, tls = null, credentials = null, access } = options;
   const { denials = new Denials(createRateLimitedLog(options.clock, options.logger)) } = options;
   const host = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
-  const checkAccess = createAccessCheck({ cluster: identity.cluster, host, tls, credentials, denials });
+  const checkAccess = createAccessCheck({ cluster: identity.cluster, host, tls, credentials, access, denials });
   return openPort('admin', options, createRoutes(options), checkAccess);
 }
 

@@ -44,11 +44,13 @@ export async function openClientPort(options: ClientPortOptions) {
   const host = createConnectionHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
   const stopSampling = http ? host.readProgress.start() : null;
-  const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
+  const reauthorize = () => {
     host.quotas.configure(options.credentials?.permissions ?? null);
     for (const connection of [...clients]) connection.reauthorize();
     host.userShares.closeExcess(clients);
-  });
+  };
+  const stopReauthorizing =
+    options.credentials?.onGrantsChanged(reauthorize) ?? options.access?.onRefusing(reauthorize);
   const clientPort = {
     port,
     /** Null without HTTP. */

@@ -3,6 +3,7 @@ import { createRateLimitedLog } from '../../base/logger.ts';
 import { DurationHistogram } from '../../base/metrics.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
+import type { ClusterAccess } from '../access/cluster-access.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
@@ -54,6 +55,8 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly flushEnabled?: boolean;
   /** The users of the port; null or absent if no login is needed. */
   readonly credentials?: Credentials | null;
+  /** Limits `credentials` to what the majority of the nodes allows. If absent, the node decides alone. */
+  readonly access?: ClusterAccess;
   /** Records denied requests, together with those of the admin port. */
   readonly denials?: Denials;
   /** If absent, requests are not timed. */
@@ -82,6 +85,7 @@ export interface PortServices {
 
   // Admission.
   readonly credentials: Credentials | null;
+  readonly access: ClusterAccess | null;
   readonly userShares: UserShares;
   readonly quotas: Quotas;
   readonly flushGuard: FlushGuard;
@@ -136,6 +140,7 @@ export function createPortServices(
     limits,
     counters,
     credentials,
+    access: options.access ?? null,
     userShares: new UserShares(limits, credentials, rateLimitedLog),
     clusterNotices: new ClusterNotices(options),
     output: new Output(),

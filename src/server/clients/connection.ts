@@ -181,9 +181,9 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.#socket.destroy();
   }
 
-  /** Closes the connection if its user was removed, or may no longer read its stream. */
+  /** Closes the connection if the node serves no data, or if its user was removed or may no longer read its stream. */
   reauthorize(): void {
-    if (!this.#client.reauthorize()) this.evict();
+    if (this.#host.access?.refusesData || !this.#client.reauthorize()) this.evict();
   }
 
   heldBytes(): number {
@@ -197,7 +197,8 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const { head } = this.#pipeline;
     const awaitsStream = (stream ?? waitingAdd) !== null && this.#socket.writableLength === 0;
     const awaitsTurn = this.#pipeline.turns.isWaiting || this.#host.largeWrites.isWaiting(this);
-    const awaitsNode = awaitsStream || awaitsTurn || (head?.pendingResultCount ?? 0) > 0;
+    const awaitsNode =
+      awaitsStream || awaitsTurn || this.#pipeline.accessCheck.isPending || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
     this.#consecutiveIdleChecks = wasActive || awaitsNode ? 0 : this.#consecutiveIdleChecks + 1;

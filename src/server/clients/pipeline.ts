@@ -3,6 +3,7 @@ import type { Failure } from '../../replica/failure.ts';
 import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import { waitOf } from '../../requests/wait.ts';
+import { AccessCheck } from '../access/access-check.ts';
 import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
@@ -39,6 +40,7 @@ interface PipelineOwner extends Job {
  */
 export class Pipeline implements SlotOwner {
   readonly turns: WindowTurns;
+  readonly accessCheck: AccessCheck;
   readonly #owner: PipelineOwner;
   readonly #client: ClientState;
   readonly #host: PortServices;
@@ -55,6 +57,7 @@ export class Pipeline implements SlotOwner {
     this.#client = client;
     this.#host = host;
     this.turns = new WindowTurns(owner, host);
+    this.accessCheck = new AccessCheck(owner, host.access);
   }
 
   get head(): Slot | null {
@@ -79,6 +82,7 @@ export class Pipeline implements SlotOwner {
   /** Called before each pass over the input buffer. */
   beginPass(): void {
     this.#client.pendingReads.beginPass();
+    this.accessCheck.beginPass();
   }
 
   /**
@@ -188,6 +192,8 @@ export class Pipeline implements SlotOwner {
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(command: Command, request: Request, input: Buffer, bytes: number): boolean {
     const { limits, windows, largeWrites, commandSplitter } = this.#host;
+    const obstacle = this.accessCheck.check(command);
+    if (obstacle !== null) return obstacle !== 'mustWait' && this.#queueFailure(obstacle, request, input);
     const kind = commandKindOf(command);
     const window = kind === 'write' ? windows.writes : windows.reads;
     const admission = kind === 'local' ? 'exempt' : this.turns.admit(window, this.#queue.length);
@@ -230,6 +236,7 @@ export class Pipeline implements SlotOwner {
 
   /** The write was never proposed, so it must not fail as a write, whose outcome would be reported as unknown. */
   #queueFailure(failure: Failure, write: Request, input: Buffer): true {
+    this.#client.transaction.discard();
     this.#addRequest(Command.reply, write, input).failure = failure;
     return true;
   }

@@ -5,6 +5,7 @@ import { COUNTER_VALUE_MAX, writeUint64 } from '../../../src/base/uint64.ts';
 import { createVoterConfiguration, DIRECTORY_UNKNOWN } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry, EntryKind, Message } from '../../../src/raft/state/types.ts';
+import { toRights } from '../../../src/replica/access/rights.ts';
 import { LOCK_STEPS, type PeerMessage } from '../../../src/replica/peers/messages.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import { isPeerProtocolError } from '../../../src/transport/peer-socket.ts';
@@ -52,7 +53,15 @@ const configuration = fc
 
 const digest = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }).map((bits) => bits.toString(16).padStart(16, '0'));
 
+const access = {
+  term: number,
+  rights: fc.array(fc.string({ unit: 'binary' })).map(toRights),
+  reference: fc.record({ term: number, sequence: number, ids: fc.array(fc.integer({ min: 1, max: 64 })) }),
+};
+
 const MESSAGES: Arbitraries = {
+  accessReport: fc.record({ kind: fc.constant('accessReport'), ...access }),
+  accessAgreement: fc.record({ kind: fc.constant('accessAgreement'), ...access }),
   stateDigest: fc.record({
     kind: fc.constant('stateDigest'),
     index: number,

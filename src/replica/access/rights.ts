@@ -1,0 +1,66 @@
+// Counts the nodes' votes on logins and grants (docs/internals/design/access.md).
+
+import type { NodeId } from '../../raft/state/types.ts';
+
+/**
+ * What a node's files allow. The server layer defines the strings. Here it only matters that a right includes every
+ * right that starts with it, as a key prefix does. The list is sorted, and no right in it includes another.
+ */
+export type Rights = readonly string[];
+
+/** The rights of a node that needs no login. */
+export const ALL_RIGHTS: Rights = [''];
+
+export function toRights(rights: Iterable<string>): Rights {
+  const kept: string[] = [];
+  for (const right of [...rights].sort()) {
+    const previous = kept.at(-1);
+    if (previous === undefined || !right.startsWith(previous)) kept.push(right);
+  }
+  return kept;
+}
+
+export function includesRight(rights: Rights, right: string): boolean {
+  // Only the last one that does not sort after it can include it.
+  let low = 0;
+  let high = rights.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((rights[middle] ?? '') <= right) low = middle + 1;
+    else high = middle;
+  }
+  const candidate = rights[low - 1];
+  return candidate !== undefined && right.startsWith(candidate);
+}
+
+export function areSameRights(a: Rights, b: Rights): boolean {
+  return a.length === b.length && a.every((right, index) => right === b[index]);
+}
+
+export function commonRights(a: Rights, b: Rights): Rights {
+  return toRights([...a.filter((right) => includesRight(b, right)), ...b.filter((right) => includesRight(a, right))]);
+}
+
+/**
+ * Returns the rights that no majority has withdrawn.
+ * @param votes the rights of the voters that are present, who must be a majority
+ * @param referenceNodes decide on a right that depends on the absent voters
+ */
+export function agreeOnRights(
+  votes: ReadonlyMap<NodeId, Rights>,
+  voterCount: number,
+  referenceNodes: readonly NodeId[],
+): Rights {
+  // With this many votes, those who lack the right are no majority.
+  const neededCount = Math.ceil(voterCount / 2);
+  const absentCount = voterCount - votes.size;
+  const present = [...votes.values()];
+  const references = [...votes].filter(([id]) => referenceNodes.includes(id)).map(([, rights]) => rights);
+  const isAgreed = (right: string) => {
+    const count = present.filter((rights) => includesRight(rights, right)).length;
+    if (count >= neededCount) return true;
+    if (count + absentCount < neededCount || references.length === 0) return false;
+    return references.every((rights) => includesRight(rights, right));
+  };
+  return toRights([...new Set(present.flat())].filter(isAgreed));
+}
