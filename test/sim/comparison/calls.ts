@@ -14,7 +14,7 @@ export function createStores(lib: Library, store: RaftkvClient) {
     sessions: lib.sessionStore(store),
     limiter: lib.rateLimitStore(store, { prefix: 'limit:' }),
     keyv: lib.keyvStore(store),
-    storage: lib.unstorageDriver({ client: store }),
+    storage: lib.unstorageDriver({ client: store, base: 'unstorage' }),
   };
 }
 
