@@ -271,9 +271,10 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
   const byName = new Map(ENV_VARIABLES.map((variable) => [variable.name, variable]));
   for (const [name, value] of Object.entries(environment)) {
     if (!name.startsWith(ENV_VARIABLE_PREFIX) || value === undefined || CLI_ONLY_ENV_VARIABLES.includes(name)) continue;
+    // A Service named raftkv-archive-metrics gets a variable that is also a setting.
+    if (isServiceLink(name, value)) continue;
     const variable = byName.get(name);
     if (variable === undefined) {
-      if (isServiceLink(name, value)) continue;
       warnings.push(`environment: ${name} is unknown and has no effect${suggestVariableName(name)}`);
       problems.push(...misspellingProblems(name));
       continue;

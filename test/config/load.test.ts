@@ -452,6 +452,14 @@ describe('an unknown variable', () => {
     };
     expect(load(valid, { environment }).warnings).toEqual([]);
   });
+
+  it("is ignored if a Service's variable has the name of a setting", () => {
+    const portFor = (value: string) =>
+      load(valid, { environment: { RAFTKV_ARCHIVE_DIR: 'archive', RAFTKV_ARCHIVE_METRICS_PORT: value } }).config.archive
+        ?.metricsPort;
+    expect(portFor('tcp://10.0.0.2:9100')).toBeUndefined();
+    expect(portFor('9100')).toBe(9100);
+  });
 });
 
 describe('a hand-edited configuration', () => {
