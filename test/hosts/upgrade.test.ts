@@ -19,7 +19,6 @@ import {
 let previousVersion: string;
 let changes = 0;
 
-/** The guide's loop exits with 0 even if it stops early, so this checks what is running afterward. */
 async function expectChangeTo(version: string, change: () => Promise<unknown>): Promise<void> {
   const archiver = await invocationOn('backup-1');
   await change();
