@@ -3,6 +3,7 @@ import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts'
 import { unquote } from '../base/user-input.ts';
 import { PASSWORD_BYTES_MAX, USER_BYTES_MAX } from '../memcached/login.ts';
 import { filePermissionWarnings } from './problems.ts';
+import type { DecodingOptions } from './text-decoding.ts';
 import { readTextFile } from './text-files.ts';
 
 /**
@@ -30,12 +31,24 @@ const HASH_PATTERNS = [
 ];
 /** The rest of a line of /etc/passwd, or of a locked account in /etc/shadow, all of which can be guessed. */
 const PASSWD_FIELDS = /^[x*]:\d+:\d+:[^:]*:\/[^:]*:[^:]*$|^[!*]+(?::\d*){7}$/;
+/** What a template leaves behind if it lacks a value, or was never rendered. Anyone could guess it. */
+const PLACEHOLDER = /^(?:<.*>|[$#%]\{.*\}|\$\(.*\)|\{\{.*\}\})$/;
+/** What a decoder puts in place of invalid bytes. */
+const REPLACEMENT_CHARACTER = '\uFFFD';
 const NO_LOGINS = 'has no logins: no client could log in';
 const PLAIN_PASSWORDS_ONLY = 'but this file takes plain passwords';
 
 interface Credential {
   readonly user: string;
   readonly password: string;
+}
+
+/** A line that is neither blank nor a comment. Without a colon, all of it counts as the user. */
+interface Entry extends Credential {
+  readonly lineNumber: number;
+  readonly line: string;
+  /** Why the line is invalid, without revealing it. Empty if it is valid. */
+  readonly problem: string;
 }
 
 interface AuthFile {
@@ -62,22 +75,55 @@ export function rereadAuthFile(path: string): AuthFile {
   return file.credentials.length > 0 ? file : { ...file, warnings: [`authFile: ${path} ${NO_LOGINS}`] };
 }
 
+/**
+ * Returns those of a running node's logins that an invalid file may still have, so that a mistake in one line neither
+ * keeps a removed user in, nor locks out that line's user.
+ */
+export function retainedLogins(path: string, previous: readonly Credential[]): readonly Credential[] {
+  let text: string;
+  try {
+    text = readText(path, { allowsInvalidBytes: true });
+  } catch {
+    return previous;
+  }
+  if (isJsonCollection(text)) return previous;
+  const entries = parseEntries(text);
+  const retained = previous.filter(({ user, password }) => {
+    const login = { user: fromByteString(user), password: fromByteString(password) };
+    return entries.some((entry) => mayStandFor(entry, login));
+  });
+  // Like a blank file, one with nothing recognizable is what a failed script leaves behind.
+  const isAuthFile =
+    retained.length > 0 || entries.some(({ problem }) => problem === '') || text.split(LINE_END).some(isComment);
+  return isAuthFile ? retained : previous;
+}
+
+function mayStandFor(entry: Entry, { user, password }: Credential): boolean {
+  const { line, problem } = entry;
+  if (problem === '' && !line.includes(REPLACEMENT_CHARACTER))
+    return entry.user === user && entry.password === password;
+  if (isPlaceholder(entry.user) || isPlaceholder(line)) return true;
+  // The name alone is not enough, because `bob has left` is a comment that lacks its marker.
+  return line.includes(':') ? entry.user.trim() === user : line.startsWith(user) && line.endsWith(password);
+}
+
+function parseEntries(text: string): Entry[] {
+  return text.split(LINE_END).flatMap((line, i) => {
+    if (line.trim() === '' || isComment(line)) return [];
+    const [user = '', ...rest] = line.split(':');
+    const password = rest.join(':');
+    return { lineNumber: i + 1, line, user, password, problem: findProblem(line, user, password) };
+  });
+}
+
 function parseAuthFile(path: string, text: string): AuthFile {
   if (isJsonCollection(text)) throw authFileError(path, `is JSON, ${PLAIN_PASSWORDS_ONLY}, one user:password per line`);
   const credentials: Credential[] = [];
   const warnings: string[] = [];
-  for (const [i, line] of text.split(LINE_END).entries()) {
-    if (line.trim() === '' || isComment(line)) continue;
-    const colon = line.indexOf(':');
-    const [user, password] = [line.slice(0, colon), line.slice(colon + 1)];
-    const problem = colon === -1 ? 'has no colon' : findCredentialProblem(user, password);
-    if (problem !== '') throw authFileError(path, `line ${i + 1} ${problem}`);
-    if (password.trim() !== password)
-      warnings.push(
-        `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which counts as part of the password`,
-      );
-    else if ([user, password, line].some((text) => unquote(text) !== text))
-      warnings.push(`authFile: line ${i + 1} of ${path} has quotes or padding, which count as part of the login`);
+  for (const { lineNumber, line, user, password, problem } of parseEntries(text)) {
+    if (problem !== '') throw authFileError(path, `line ${lineNumber} ${problem}`);
+    if ([user, password, line].some((text) => unquote(text) !== text))
+      warnings.push(`authFile: line ${lineNumber} of ${path} has quotes or padding, which count as part of the login`);
     credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
   if (credentials.length > ENTRIES_MAX)
@@ -104,21 +150,28 @@ function isJsonCollection(text: string): boolean {
   }
 }
 
-function readText(path: string): string {
+function isPlaceholder(text: string): boolean {
+  return PLACEHOLDER.test(unquote(text));
+}
+
+function readText(path: string, options?: DecodingOptions): string {
   try {
-    return readTextFile(path);
+    return readTextFile(path, options);
   } catch (cause) {
     throw authFileError(path, `cannot be read: ${describeFileError(cause, path)}`, cause);
   }
 }
 
-/** Describes why a credential is invalid without revealing it. Returns an empty string if it is valid. */
-function findCredentialProblem(user: string, password: string): string {
+function findProblem(line: string, user: string, password: string): string {
+  if ([line, user, password].some(isPlaceholder))
+    return "has a template's placeholder in brackets; render the template, or choose a login without them";
+  if (!line.includes(':')) return 'has no colon';
   if (user === '') return 'has no user before the colon';
   if (password === '') return 'has no password after the colon';
   if (HASH_PATTERNS.some((pattern) => pattern.test(password.trim())))
     return `has a password hash, as from htpasswd, ${PLAIN_PASSWORDS_ONLY}`;
   if (PASSWD_FIELDS.test(password)) return `has the format of /etc/passwd or /etc/shadow, ${PLAIN_PASSWORDS_ONLY}`;
+  if (password.trim() !== password) return 'has a password that begins or ends with a space';
   if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user name';
   if (Buffer.byteLength(user) > USER_BYTES_MAX) return `has a user name of more than ${USER_BYTES_MAX} bytes`;
   if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX)
@@ -128,6 +181,10 @@ function findCredentialProblem(user: string, password: string): string {
 
 function toByteString(text: string): string {
   return Buffer.from(text).toString('latin1');
+}
+
+export function fromByteString(bytes: string): string {
+  return Buffer.from(bytes, 'latin1').toString();
 }
 
 function authFileError(path: string, problem: string, cause?: unknown): RaftkvError {

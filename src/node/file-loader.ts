@@ -13,9 +13,10 @@ export interface FileLoader<T> {
   readonly content: T;
   /**
    * Returns the new content if the files have changed and then stayed the same since the previous call, because a
-   * certificate and its key are not written at the same moment. Returns null otherwise, and if the files are invalid.
+   * certificate and its key are not written at the same moment. Returns null otherwise. If the files are invalid, returns
+   * what `salvage` makes of them, or null.
    */
-  refresh(isForced: boolean): Promise<T | null>;
+  refresh(isForced: boolean, salvage?: () => T | null): Promise<T | null>;
   /** Why the latest reload failed; empty if it succeeded. */
   failure(): string;
 }
@@ -41,7 +42,7 @@ export async function loadFiles<T>(
   return {
     content: read(),
     failure: () => failure.message,
-    async refresh(isForced) {
+    async refresh(isForced, salvage) {
       const { version, specialFile } = await examineFiles(files);
       const isChanged = version !== readVersion;
       const isDue = version === previousVersion && (isChanged || clock.monotonicMs() >= failure.retryAtMs);
@@ -56,11 +57,14 @@ export async function loadFiles<T>(
         return content;
       } catch (error) {
         const { code, remedy, message } = fatalMessage(error);
+        const salvaged = specialFile === null ? (salvage?.() ?? null) : null;
+        const outcome =
+          salvaged === null ? 'keeping the previously loaded files' : 'applying only the removals from the file';
         if (isForced || isChanged || message !== failure.message)
-          logger.error({ code, remedy }, `${message}; keeping the previously loaded files`);
+          logger.error({ code, remedy }, `${message}; ${outcome}`);
         const delayMs = mayBeTransient(error) ? RETRY_INTERVAL_MS : Number.POSITIVE_INFINITY;
         failure = { message, retryAtMs: clock.monotonicMs() + delayMs };
-        return null;
+        return salvaged;
       }
     },
   };

@@ -1,6 +1,6 @@
 import { repeat } from '../base/clock.ts';
 import type { PortTlsOptions, TlsIdentity } from '../base/tls.ts';
-import { readAuthFile, rereadAuthFile } from '../config/auth-file.ts';
+import { readAuthFile, rereadAuthFile, retainedLogins } from '../config/auth-file.ts';
 import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
@@ -21,7 +21,7 @@ export interface Secrets {
   };
   /**
    * Starts reloading files when they change, and passes each new certificate to `replaceIdentity`. An invalid file is
-   * logged and changes nothing. Also warns once a day about certificates that expire soon.
+   * logged and can only revoke logins. Also warns once a day about certificates that expire soon.
    */
   watch(replaceIdentity: (identity: TlsIdentity) => void): SecretsWatcher;
   /** Describes the files whose latest reload failed, for the node's status. */
@@ -111,17 +111,21 @@ async function loadUsers(authFile: string, config: Config, nodeId: number, optio
   let permissions = permissionsLoader?.content ?? null;
   let logins = await toLogins(entries, [], config.cluster);
   const access = new ClusterAccess(nodeId, { logins, permissions }, logger);
+  const applyRemovals = () => {
+    const retained = retainedLogins(authFile, entries);
+    return retained.length < entries.length ? retained : null;
+  };
   return {
     access,
     loaders: [passwordsLoader, permissionsLoader],
     async refresh(isForced: boolean): Promise<void> {
-      const newEntries = await passwordsLoader.refresh(isForced);
+      const newEntries = await passwordsLoader.refresh(isForced, applyRemovals);
       entries = newEntries ?? entries;
       const newPermissions = await permissionsLoader?.refresh(isForced || newEntries !== null);
       permissions = newPermissions ?? permissions;
       if (newEntries) logins = await toLogins(newEntries, logins, config.cluster);
       if (newEntries || newPermissions) access.reload({ logins, permissions });
-      if (newEntries) logger.info({ authFile }, 'reloaded authFile');
+      if (newEntries && passwordsLoader.failure() === '') logger.info({ authFile }, 'reloaded authFile');
       if (newPermissions) logger.info({ permissionsFile }, 'reloaded permissionsFile');
     },
   };

@@ -40,15 +40,9 @@ describe('the auth file', () => {
     ]);
   });
 
-  it('treats everything after the colon as the password, like memcached, and warns about surrounding spaces', () => {
-    const { credentials, warnings } = readAuthFile(write('ada:love lace\nbob: x\neve:à\njo:x \n'));
-    expect(credentials.map(({ password }) => password)).toEqual(['love lace', ' x', '\xc3\xa0', 'x ']);
-    expect(warnings).toEqual([
-      expect.stringMatching(
-        /the password in line 2 of .*passwords begins or ends with a space, which counts as part of the password/,
-      ),
-      expect.stringMatching(/the password in line 4 /),
-    ]);
+  it('treats everything after the colon as the password, like memcached', () => {
+    const { credentials } = readAuthFile(write('ada:love lace\neve:à\n'));
+    expect(credentials.map(({ password }) => password)).toEqual(['love lace', '\xc3\xa0']);
   });
 
   const text = 'jörg:straße\nada:secret\n';
@@ -81,6 +75,9 @@ describe('the auth file', () => {
     ['# users\ntopsecret\nada:topsecret\n', /line 2 has no colon/],
     ['ada:topsecret\n:topsecret\n', /line 2 has no user/],
     ['topsecret:\n', /line 1 has no password/],
+    ['ada: topsecret\n', /line 1 has a password that begins or ends with a space/],
+    ['ada:topsecret\t\n', /line 1 has a password that begins or ends with a space/],
+    ['ada: \n', /line 1 has a password that begins or ends with a space/],
     ['ada lovelace:topsecret\n', /line 1 has a space before the colon/],
     ['ada:top\0secret\n', /cannot be read: line 1 is not UTF-8 text/],
     [Buffer.from('ada:topsecret\nbob:töpsecret\n', 'latin1'), /line 2 is not UTF-8 text/],
@@ -109,6 +106,26 @@ describe('a comment in the auth file', () => {
         credentials: [{ user: 'ada', password: 'secret' }],
         warnings: [],
       });
+    },
+  );
+});
+
+describe("a template's placeholder in the auth file", () => {
+  it.each([
+    ...['<no value>', '<%= secret %>', `\${secret}`, `"\${secret}"`, '$(cat secret)', '{{ secret }}', '#{secret}'].map(
+      (password) => `app:${password}`,
+    ),
+    '{{user}}:secret',
+    `\${LOGIN:-secret}`,
+  ])('is refused with its line, without being quoted: %j', (line) => {
+    expect(rejectionMessage(`ada:topsecret\n${line}\n`)).toMatch(/line 2 has a template's placeholder/);
+    expect(rejectionMessage(`ada:topsecret\n${line}\n`)).not.toMatch(/secret|app/);
+  });
+
+  it.each(['<secret', 'a<secret>', `\${a}secret`, '{secret}', '(secret)', '[secret]'])(
+    'is not suspected in the password %j',
+    (password) => {
+      expect(readAuthFile(write(`ada:${password}`)).credentials).toEqual([{ user: 'ada', password }]);
     },
   );
 });

@@ -76,6 +76,64 @@ describe('the secrets of a node', () => {
     await expect(loadSecrets(config, 1, options)).rejects.toMatchObject({ code: 'AUTH_FILE_INVALID' });
   });
 
+  describe('with an invalid authFile', () => {
+    const ALL = ['ada:secret', 'bob:old', 'bob:new', 'jörg:straße'];
+
+    async function startNode() {
+      writeFileSync(authFile, ALL.join('\n'), { mode: 0o600 });
+      const { access, watch, reloadWarnings } = await loadSecrets({ ...base, authFile }, 1, options);
+      const { reload, stop } = watch(() => {});
+      stop();
+      const logIn = (login: string) => {
+        const [user = '', password = ''] = Buffer.from(login).toString('latin1').split(':');
+        return access.credentials?.authenticate(user, password);
+      };
+      const change = (content: string | Buffer | null) => {
+        if (content === null) rmSync(authFile);
+        else writeFileSync(authFile, content);
+        return reload();
+      };
+      return { logIn, change, reloadWarnings };
+    }
+
+    it.each<[string, string | Buffer | null, string[]]>([
+      ['a removed user', 'ada:secret\njörg:straße\neve', ['ada:secret', 'jörg:straße']],
+      ['a removed password', 'ada:secret\nbob:new\neve', ['ada:secret', 'bob:new']],
+      ['a comment without a marker', 'ada:secret\nbob has left', ['ada:secret']],
+      ['a comment as its only valid line', '# ada:secret\neve', []],
+      ['a line in another encoding', Buffer.from('ada:secret\n# für\nbob:nöw', 'latin1'), ALL.slice(0, 3)],
+      ['too many lines', 'ada:secret\n'.repeat(257), ['ada:secret']],
+      ['a space for a colon', 'ada secret\njörg straße', ['ada:secret', 'jörg:straße']],
+      ['placeholders for passwords', `ada:<no value>\nbob:\${BOB}`, ALL.slice(0, 3)],
+      ['empty and padded passwords', 'ada:\nbob: ', ALL.slice(0, 3)],
+      ['a placeholder for a login', 'ada:secret\n<no value>', ALL],
+      ['a placeholder for a user', 'ada:secret\n{{ user }}:old', ALL],
+      ['only an error message', 'Error: permission denied\n', ALL],
+      ['JSON', '{"errors":[]}', ALL],
+      ['nothing', ' \n', ALL],
+      ['been deleted', null, ALL],
+    ])('that has %s, keep the logins that it may still have', async (_, content, kept) => {
+      const { logIn, change, reloadWarnings } = await startNode();
+      const users = new Map(ALL.map((login) => [login, logIn(login)]));
+      await change(content);
+      expect(ALL.filter(logIn)).toEqual(kept);
+      expect(ALL.filter((login) => !users.get(login)?.isRevoked)).toEqual(kept);
+      expect(reloadWarnings()).toEqual([expect.stringContaining('authFile')]);
+    });
+
+    it('gain no login, and regain none, until the file is valid', async () => {
+      const { logIn, change, reloadWarnings } = await startNode();
+      const logins = ['ada:secret', 'ada:<no value>', 'bob:old', 'eve:secret'];
+      for (const content of ['ada:<no value>\neve:secret', 'ada:secret\nbob:<no value>', '']) {
+        await change(content);
+        expect(logins.filter(logIn)).toEqual(['ada:secret']);
+      }
+      await change('bob:old\neve:secret');
+      expect(logins.filter(logIn)).toEqual(['bob:old', 'eve:secret']);
+      expect(reloadWarnings()).toEqual([]);
+    });
+  });
+
   it('are empty if the configuration names none', async () => {
     const {
       access: { credentials },

@@ -5,7 +5,7 @@ import * as z from 'zod/mini';
 import { isHost, isLoopback, isSameHost, mayBeSameHost, normalizeHost } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { thisPlatform } from '../../base/platform.ts';
-import { readAuthFile } from '../../config/auth-file.ts';
+import { fromByteString, readAuthFile } from '../../config/auth-file.ts';
 import { parseJson } from '../../config/json.ts';
 import { loadConfig } from '../../config/load.ts';
 import { readPermissionsFile } from '../../config/permissions-file.ts';
@@ -80,10 +80,12 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
 
   const users = readAuthFile(join(path, USERS_FILE));
   const grants = readPermissionsFile(join(path, PERMISSIONS_FILE), users.credentials, config);
-  const decode = (bytes: string) => Buffer.from(bytes, 'latin1').toString();
   return {
     ...{ path, configFile, settings, config, tls, manifest },
-    logins: users.credentials.map(({ user, password }) => ({ user: decode(user), password: decode(password) })),
+    logins: users.credentials.map(({ user, password }) => ({
+      user: fromByteString(user),
+      password: fromByteString(password),
+    })),
     permissions: grants.permissions,
     warnings: [...warnings, ...machineWarnings(hosts, manifest.archiver), ...users.warnings, ...grants.warnings],
   };
