@@ -51,10 +51,21 @@ or_clean_up="|| { $clean_up; exit 1; }"
 # The exit code after Ctrl-C. With a terminal, ssh passes that key to the host, and this script gets no signal.
 interrupted=130
 
+# By default, ssh waits minutes for a silent host, during which the later hosts keep honoring a revoked password.
+# An open connection fails after three such intervals.
+silence_seconds=5
+
+# remote HOST [OPTION...] COMMAND: runs ssh. A ConnectTimeout in ~/.ssh/config takes precedence, for slow jump hosts.
+remote() {
+  limits="-o ServerAliveInterval=$silence_seconds"
+  ssh -G "$1" </dev/null 2>/dev/null | grep -q '^connecttimeout [0-9]' || limits="$limits -o ConnectTimeout=$silence_seconds"
+  ssh $limits "$@"
+}
+
 install_on() {
-  tar -cf - -C "machines/$1" . | ssh "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging $or_clean_up" || return
-  [ -z "$package" ] || ssh "$1" "cat > $staging/raftkv.tgz $or_clean_up" <"$package" || return
-  ssh "$terminal" -o LogLevel=error "$1" \
+  tar -cf - -C "machines/$1" . | remote "$1" "mkdir -m 700 $staging && tar -xmf - -C $staging $or_clean_up" || return
+  [ -z "$package" ] || remote "$1" "cat > $staging/raftkv.tgz $or_clean_up" <"$package" || return
+  remote "$1" "$terminal" -o LogLevel=error \
     "trap '$clean_up' EXIT HUP; trap 'exit $interrupted' INT; sudo sh $staging/install.sh $action"
 }
 
@@ -63,7 +74,7 @@ push() {
   trap 'signaled=true' INT
   install_on "$1" || result=$?
   # A failed connection runs none of the cleanups above.
-  [ "$result" -eq 0 ] || ssh -o ConnectTimeout=5 "$1" "$clean_up" 2>/dev/null ||
+  [ "$result" -eq 0 ] || remote "$1" "$clean_up" 2>/dev/null ||
     echo "push.sh: if ~/$staging exists on $1, remove it, because it has secrets" >&2
   trap - INT
   if $signaled || [ "$result" -eq "$interrupted" ]; then

@@ -129,6 +129,19 @@ describe('an operator who follows the guides', () => {
     );
   });
 
+  it('adds a user, and removes it', async () => {
+    await operate(`raftkv bundle --new-password partner
+      node --eval "const permissions = require('./permissions.json'); permissions.users.partner = { read: ['app:'] };
+        fs.writeFileSync('permissions.json', JSON.stringify(permissions))"
+      ./push.sh; rsync -a clients/partner/ app-1:partner/`);
+    const untilRead = (output: string) =>
+      until(output, async () => (await readWith('partner', 'app:greeting')) === `${output}\n` || undefined);
+    await untilRead('hello');
+    await follow('security', 'Remove a user');
+    await untilRead('ACCESS_REFUSED');
+    expect(await operate('ls clients')).toBe('app\nprometheus\n');
+  });
+
   it("rotates the operator's password, which the archiver uses", async () => {
     await operate('raftkv bundle --new-password ops; ./push.sh; raftkv bundle --drop-old-passwords ops; ./push.sh');
     await untilArchived('rotated');

@@ -18,6 +18,7 @@ const COMMANDS = [
   'certs --drop-old-authority',
   'init --production --hosts a,b --out new/shop',
   'bundle --config new/shop/cluster.json --new-password app',
+  'bundle --config new/shop/cluster.json --remove-user prometheus',
   'bundle --config new/shop/cluster.json --add c',
   'bundle --config new/shop/cluster.json --remove a',
 ];

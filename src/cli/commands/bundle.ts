@@ -2,13 +2,17 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isSameHost, mayBeSameHost } from '../../base/addresses.ts';
+import { didYouMean } from '../../base/errors.ts';
 import { isComment, readAuthFile, readAuthFileLines } from '../../config/auth-file.ts';
+import { isRecord, parseJson } from '../../config/json.ts';
 import { validateConfigObject } from '../../config/load.ts';
-import { readPermissionsFile } from '../../config/permissions-file.ts';
+import { ANONYMOUS, readPermissionsFile } from '../../config/permissions-file.ts';
 import type { NodeConfig } from '../../config/schema.ts';
+import { readTextFile } from '../../config/text-files.ts';
 import { issueMissing } from '../certificates/certificate-files.ts';
 import { replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
 import { FIRST_PORTS, formatConfig, PORT_KINDS, type Ports } from '../files/new-config.ts';
+import { clientDirectoryOf } from '../production/contents.ts';
 import {
   CERTS_DIRECTORY,
   listenHostFor,
@@ -37,6 +41,7 @@ export interface BundleOptions {
   readonly archiver?: string;
   readonly newPassword?: string;
   readonly dropOldPasswords?: string;
+  readonly removeUser?: string;
 }
 
 /** @throws UsageError, or any error of `writeBundles` */
@@ -58,6 +63,7 @@ async function applyChange(operator: OperatorDirectory, options: BundleOptions):
     return moveArchiver(operator, resolveMachine(hosts, options.archiver, '--archiver'));
   if (options.newPassword !== undefined) return addPassword(operator, options.newPassword);
   if (options.dropOldPasswords !== undefined) return dropOldPasswords(operator, options.dropOldPasswords);
+  if (options.removeUser !== undefined) return removeUser(operator, options.removeUser);
   return '';
 }
 
@@ -102,11 +108,15 @@ async function removeNode(operator: OperatorDirectory, host: string): Promise<st
     throw new UsageError(`${host} has the archive, so do not erase it; first run: raftkv bundle --archiver NEW_HOST`);
   const nodes = config.nodes.filter((node) => node.host !== host);
   // After an interrupted run, only the bundle is left to remove.
-  if (nodes.length === config.nodes.length && !listBundlePaths(operator.path).includes(`machines/${host}/`))
-    throw new UsageError(`no node is on ${host}; the hosts are ${nodes.map((node) => node.host).join(', ')}`);
+  if (nodes.length === config.nodes.length && !listBundlePaths(operator.path).includes(`machines/${host}/`)) {
+    const advice = operator.logins.some(({ user }) => user === host)
+      ? `to remove the user, run: raftkv bundle --remove-user ${host}`
+      : `the hosts are ${nodes.map((node) => node.host).join(', ')}`;
+    throw new UsageError(`no node is on ${host}; ${advice}`);
+  }
   if (nodes.length === 0) throw new UsageError(`${host} has the only node; add another one first`);
   await saveNodes(operator, nodes);
-  return `${host} gets no more pushes, so revoked passwords stay valid there. If \`raftkv member list\`
+  return `${host} gets no more pushes, but still has its data and secrets. If \`raftkv member list\`
 still shows it, run \`raftkv member remove\` first.
 Then run ./push.sh, and copy the directories in clients again.
 `;
@@ -163,12 +173,38 @@ async function dropOldPasswords(operator: OperatorDirectory, user: string): Prom
   if (newest === undefined) throw new UsageError(`${USERS_FILE} has no user ${user}`);
   // The newest password takes the place of the oldest, so that the operator remains the first user.
   await editUsersFile(operator, (lines) => {
-    const isOfUser = (line: string) => line.startsWith(`${user}:`);
-    const oldest = lines.findIndex(isOfUser);
-    return lines.with(oldest, formatLogin(newest)).filter((line, i) => i === oldest || !isOfUser(line));
+    const oldest = lines.findIndex((line) => isLoginOf(user, line));
+    return lines.with(oldest, formatLogin(newest)).filter((line, i) => i === oldest || !isLoginOf(user, line));
   });
   return 'Run ./push.sh to revoke the old passwords.\n';
 }
+
+async function removeUser(operator: OperatorDirectory, user: string): Promise<string> {
+  const { path, logins, permissions } = operator;
+  // The next user would become the operator, and the archiver would get its password.
+  if (user === logins[0]?.user)
+    throw new UsageError(
+      `${user} is the first user, as whom commands log in; to replace its password, run: raftkv bundle --new-password ${user}`,
+    );
+  const users = [...logins.map((login) => login.user), ...permissions.users.keys()];
+  // After an interrupted run, only the bundle is left to remove.
+  if (!users.includes(user) && !listBundlePaths(path).includes(`clients/${clientDirectoryOf(user)}/`))
+    throw new UsageError(`there is no user ${user}${didYouMean(user, users)}`);
+  // Grants that stayed behind would go to the next user of that name.
+  if (permissions.users.has(user)) await removePermissions(join(path, PERMISSIONS_FILE), user);
+  await editUsersFile(operator, (lines) => lines.filter((line) => !isLoginOf(user, line)));
+  const nextStep = `Run ./push.sh to revoke the access of ${user}. Its items and quotas stay.\n`;
+  if (user === ANONYMOUS || !permissions.users.has(ANONYMOUS)) return nextStep;
+  return `${nextStep}Its clients can still connect as ${ANONYMOUS}. Stop its memcached text clients first, or their password is stored as an item.\n`;
+}
+
+function removePermissions(file: string, user: string): Promise<void> {
+  const { value } = parseJson(readTextFile(file), file);
+  if (isRecord(value) && isRecord(value['users'])) delete value['users'][user];
+  return save(file, jsonText(value));
+}
+
+const isLoginOf = (user: string, line: string): boolean => line.startsWith(`${user}:`);
 
 /** Writes nothing if the logins are invalid, as with a reserved name or too many users. */
 function editUsersFile({ path, config }: OperatorDirectory, edit: (lines: string[]) => string[]): Promise<void> {

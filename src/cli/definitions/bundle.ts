@@ -19,6 +19,7 @@ export function addBundleCommand(program: Command): void {
     new Option('--archiver <host>', 'assign the archiver to another machine').argParser(parseHost),
     new Option('--new-password <user>', 'add a random password for a new or existing user').argParser(parseUser),
     new Option('--drop-old-passwords <user>', "keep only the user's newest password").argParser(parseUser),
+    new Option('--remove-user <user>', "remove a user's passwords, permissions and files").argParser(parseUser),
   ];
   for (const [i, change] of changes.entries())
     command.addOption(change.conflicts(changes.slice(0, i).map((other) => other.attributeName())));

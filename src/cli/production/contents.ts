@@ -64,10 +64,13 @@ function machineBundle({ path, configFile, config, manifest, logins }: OperatorD
 
 /** Returns a bundle for each user except the operator. */
 export function clientBundles(operator: OperatorDirectory): FileTree {
-  // A user name may contain slashes, or be `..`.
-  const directoryOf = (user: string) => encodeURIComponent(user).replace(/^\./, '%2E');
   const clients = newestLogins(operator.logins).slice(1);
-  return Object.fromEntries(clients.map((login) => [directoryOf(login.user), clientBundle(operator, login)]));
+  return Object.fromEntries(clients.map((login) => [clientDirectoryOf(login.user), clientBundle(operator, login)]));
+}
+
+/** A user name may contain slashes, or be `..`. */
+export function clientDirectoryOf(user: string): string {
+  return encodeURIComponent(user).replace(/^\./, '%2E');
 }
 
 function clientBundle(operator: OperatorDirectory, { user, password }: Login): FileTree {

@@ -148,6 +148,43 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     expect(holdersOf(old)).toEqual([]);
   });
 
+  it("removes a user's passwords, permissions and directory, and nothing else", async () => {
+    await bundle('--new-password', 'app2');
+    writeFileSync(pathOf('users.txt'), `# app:example\n${read('users.txt')}`);
+    const [users, permissions] = [read('users.txt'), JSON.parse(read('permissions.json'))];
+    permissions.quotas = { app: { bytesMax: 1 } };
+    writeFileSync(pathOf('permissions.json'), JSON.stringify(permissions));
+    await bundle('--new-password', 'app');
+    expect(await bundle('--remove-user', 'app')).toMatchObject({ code: 0, stdout: expect.stringContaining('push.sh') });
+    expect(read('users.txt')).toBe(users.replace(/^app:.*\n/m, ''));
+    delete permissions.users.app;
+    expect(JSON.parse(read('permissions.json'))).toEqual(permissions);
+    expect(read('machines/a/etc/permissions.json')).toBe(read('permissions.json'));
+    expect(read('machines/a/etc/users.txt')).not.toContain('app:');
+    expect(readdirSync(pathOf('clients')).sort()).toEqual(['app2', 'prometheus']);
+  });
+
+  it('removes a user that has no permissions, or only permissions', async () => {
+    const before = contents();
+    await bundle('--new-password', 'a/b');
+    expect((await bundle('--remove-user', 'a/b')).code).toBe(0);
+    expect(contents()).toEqual(before);
+    writeFileSync(pathOf('permissions.json'), read('permissions.json').replace('"app"', '"anonymous"'));
+    expect((await bundle('--remove-user', 'app')).stdout).toContain('can still connect as anonymous');
+    expect((await bundle('--remove-user', 'anonymous')).stdout).not.toContain('can still connect');
+    expect(Object.keys(JSON.parse(read('permissions.json')).users)).toEqual(['ops', 'prometheus']);
+  });
+
+  it.each([
+    ['--remove-user ops', '--new-password ops'],
+    ['--remove-user ap', 'did you mean app?'],
+    ['--remove app', '--remove-user app'],
+  ])('refuses %s, and says what to do', async (request, advice) => {
+    const before = contents();
+    expect(await bundle(...request.split(' '))).toMatchObject({ code: 2, stderr: expect.stringContaining(advice) });
+    expect(contents()).toEqual(before);
+  });
+
   it('keeps the comments of the users file, and sends them to no machine', async () => {
     writeFileSync(pathOf('users.txt'), `#user:password\n${read('users.txt')}# bob:retired`);
     for (const option of ['--new-password', '--drop-old-passwords']) expect((await bundle(option, 'ops')).code).toBe(0);
@@ -187,9 +224,10 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
 });
 
 describe.runIf(platformHas('file modes'))('push.sh', () => {
-  /** The ssh stub runs `fault`, and then its last argument in a local directory. */
-  function push(hosts: string, fault = '') {
-    const stubs = { raftkv: '', sudo: '', ssh: `for command; do :; done\n${fault}\ncd ../home && sh -c "$command"` };
+  /** The ssh stub prints `settings` for -G. Otherwise, it runs `fault`, and then its last argument in a local directory. */
+  function push(hosts: string, fault = '', settings = 'connecttimeout none') {
+    const ssh = `[ "$1" != -G ] || exec echo ${settings}\nfor command; do :; done\n${fault}\ncd ../home && sh -c "$command"`;
+    const stubs = { raftkv: '', sudo: '', ssh };
     for (const name of ['bin', 'home']) mkdirSync(join(folder, name));
     for (const [name, script] of Object.entries(stubs))
       writeFileSync(join(folder, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
@@ -220,6 +258,16 @@ describe.runIf(platformHas('file modes'))('push.sh', () => {
       stdout: '== a\n== b\n',
       stderr: expect.stringContaining('failed on a;'),
     });
+  });
+
+  it.each([
+    ['connecttimeout none', '-o ServerAliveInterval=5 -o ConnectTimeout=5'],
+    ['connecttimeout 60', '-o ServerAliveInterval=5'],
+  ])('limits the wait for a silent host in every connection, if ssh is set to %s', (settings, options) => {
+    const fault = `echo "$*" >>../calls; case $command in *sudo*) exit 255 ;; esac`;
+    push(`--package ${pathOf('bundle.json')} a`, fault, settings);
+    const calls = read('../calls').trimEnd().split('\n');
+    expect(calls.map((call) => call.match(/-o (Server|Connect)\S+/g)?.join(' '))).toEqual(Array(4).fill(options));
   });
 
   it('lists the hosts if one is mistyped', () => {

@@ -156,6 +156,16 @@ describe('after an interruption at any step, a second run finishes', { tags: 'lo
       });
     });
 
+    it('bundle --remove-user', async () => {
+      await raftkv(`${PRODUCTION} a`);
+      await interruptEverywhere(`${BUNDLE} --remove-user prometheus`, () => {
+        expectCurrentBundles(['a']);
+        for (const name of ['users.txt', 'permissions.json', 'machines/a/etc/permissions.json'])
+          expect(read(`shop/${name}`)).not.toContain('prometheus');
+        expect(() => read('shop/clients/prometheus/password')).toThrow('ENOENT');
+      });
+    });
+
     it('bundle, which never writes a login that it then rejects', async () => {
       await raftkv(`${PRODUCTION} a`);
       expect(await statesDuring(`${BUNDLE} --new-password ${'x'.repeat(300)}`)).toHaveLength(1);
