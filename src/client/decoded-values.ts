@@ -12,6 +12,10 @@ const REPLACEMENT_CHARACTER = '\uFFFD';
 const LONG_NUMBER = /[:,[]\s*-?(\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})[\d.eE+-]*)/g;
 /** Matches how JavaScript writes a number, inside a string too. JSON has `null` for one that has overflowed. */
 const WRITTEN_NUMBER = /\d+(?:\.\d+)?(?:e[+-]\d+)?|null/g;
+/** Also finds a large integer that is joined to other digits, as in a file name. */
+const LONG_INTEGER = /\d{16,}/g;
+/** C's `%.17g` writes every double with this many digits, although most need fewer. */
+const DOUBLE_DIGITS_MAX = 17;
 
 interface DecodedJson {
   readonly key: string;
@@ -24,8 +28,8 @@ export class DecodedValues {
   #binaryKey: string | undefined;
   /** Searched only at a write, so that a transaction that only reads pays nothing. */
   readonly #unsearched: DecodedJson[] = [];
-  /** The stored numbers that were rounded, by how JavaScript writes the result. All are without their signs. */
-  #rounded: Map<string, { readonly key: string; readonly stored: string }> | undefined;
+  /** The stored numbers that were rounded, by the ways to write the result. All are without their signs. */
+  #rounded: Map<string, { readonly key: string; readonly stored: string }[]> | undefined;
 
   /** Returns null for a missing value. */
   text(key: string, value: Buffer | null | undefined): string | null {
@@ -43,19 +47,22 @@ export class DecodedValues {
   }
 
   /**
-   * Returns a value that is about to be written, under any key.
-   * @throws RaftkvError REQUEST_REFUSED if it contains what decoding has put in place of stored data
+   * Returns a value that is about to be written.
+   * @param key its key, if the application may have built that from decoded values
+   * @throws RaftkvError REQUEST_REFUSED if either contains what decoding has put in place of stored data
    */
-  checkWrite(value: Uint8Array): Uint8Array {
+  checkWrite(value: Uint8Array, key = ''): Uint8Array {
     for (const decoded of this.#unsearched.splice(0)) this.#recordRoundedNumbers(decoded);
+    if (this.#binaryKey === undefined && this.#rounded === undefined) return value;
     // Bytes that are not UTF-8 were not made from decoded text.
-    if ((this.#binaryKey === undefined && this.#rounded === undefined) || !isUtf8(value)) return value;
-    const text = Buffer.from(value).toString();
+    const text = `${key} ${isUtf8(value) ? Buffer.from(value) : ''}`;
     if (this.#binaryKey !== undefined && text.includes(REPLACEMENT_CHARACTER))
       throw replacedBytesError(this.#binaryKey);
-    for (const written of text.match(WRITTEN_NUMBER) ?? []) {
-      const rounded = this.#rounded?.get(written);
-      if (rounded) throw roundedNumberError(rounded.key, rounded.stored, written);
+    const numbers = new Set([...(text.match(WRITTEN_NUMBER) ?? []), ...(text.match(LONG_INTEGER) ?? [])]);
+    for (const written of numbers) {
+      // A write that still has the stored digits was made from the text.
+      const lost = this.#rounded?.get(written)?.find(({ stored }) => !text.includes(stored));
+      if (lost) throw roundedNumberError(lost.key, lost.stored, written);
     }
     return value;
   }
@@ -65,7 +72,13 @@ export class DecodedValues {
     // Digits in a string are not decoded. Removing the strings is slow, so it only confirms a finding.
     for (const stored of findRoundedNumbers(text.replace(/\\./g, '').replace(/"[^"]*"/g, ''))) {
       this.#rounded ??= new Map();
-      this.#rounded.set(rewrite(stored), { key, stored });
+      const number = Number(stored);
+      // `BigInt` and `toFixed` write all digits of a double, and `JSON.stringify` only as many as identify it.
+      for (const written of Number.isInteger(number) ? [rewrite(stored), `${BigInt(number)}`] : [rewrite(stored)]) {
+        const sources = this.#rounded.get(written) ?? [];
+        sources.push({ key, stored });
+        this.#rounded.set(written, sources);
+      }
     }
   }
 }
@@ -74,10 +87,18 @@ function findRoundedNumbers(json: string): string[] {
   const numbers: string[] = [];
   // The bracket also finds a value that is only a number.
   for (const [, stored = ''] of `[${json}`.matchAll(LONG_NUMBER)) {
-    const written = rewrite(stored);
-    if (written !== stored && significantDigitsOf(written) !== significantDigitsOf(stored)) numbers.push(stored);
+    if (isRounded(stored)) numbers.push(stored);
   }
   return numbers;
+}
+
+function isRounded(stored: string): boolean {
+  const written = rewrite(stored);
+  if (written === stored) return false;
+  const digits = significantDigitsOf(stored);
+  if (digits === significantDigitsOf(written)) return false;
+  // Every digit of an integer counts, but a fraction or an exponent may be a longer spelling of the same double.
+  return /^\d+$/.test(stored) || digits !== significantDigitsOf(Number(stored).toPrecision(DOUBLE_DIGITS_MAX));
 }
 
 function rewrite(number: string): string {
@@ -105,7 +126,7 @@ function roundedNumberError(key: string, stored: string, written: string): Error
     message: `the value of ${previewValue(key)} has the number ${number}, which the write would store as ${written}`,
     reason: 'LOSSY_VALUE',
     remedy:
-      'Store such numbers as strings, or read the value as text (update, or get in a transaction) and parse it with ' +
-      'a library that keeps large numbers. To replace the value, use setJson.',
+      'Read the value as text (update, or get in a transaction), and parse it with a library that keeps large ' +
+      'numbers, or have its writer store them as strings. To replace the value, use setJson.',
   });
 }

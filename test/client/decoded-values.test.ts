@@ -45,7 +45,12 @@ describe('a JSON number that a double cannot hold', () => {
   it('is not copied to another key in any form, and nothing else is written', async () => {
     await store.set('order', ORDER);
     for (const method of ['set', 'add'] as const) {
-      for (const encode of [JSON.stringify, ({ id }: { id: number }) => Buffer.from(`order:${id}`)]) {
+      for (const encode of [
+        JSON.stringify,
+        ({ id }: { id: number }) => Buffer.from(`order:${id}`),
+        ({ id }: { id: number }) => `${BigInt(id)}`,
+        ({ id }: { id: number }) => `2027.${id}.pdf`,
+      ]) {
         const copying = store.transact(async (transaction) => {
           transaction.set('other', 'x');
           await transaction[method]('copy', encode((await transaction.getJson('order')) as { id: number }));
@@ -54,6 +59,22 @@ describe('a JSON number that a double cannot hold', () => {
       }
     }
     expect(await store.getMany(['copy', 'other'])).toEqual(new Map());
+  });
+
+  it('does not become a key', async () => {
+    await store.set('order', ORDER);
+    const indexing = store.transact(async ({ getJson, set }) =>
+      set(`id:${(await getJson<{ id: number }>('order'))?.id}`, 'x'),
+    );
+    await expect(indexing).rejects.toMatchObject(refusalOf('order'));
+  });
+
+  it('can be edited as text beside the number that it would be rounded to', async () => {
+    await store.set('pair', '[9007199254740993,9007199254740992]');
+    await store.transact(
+      async ({ get, getJson, set }) => (await getJson('pair')) && set('pair', `${await get('pair')} `),
+    );
+    expect(await store.get('pair')).toBe('[9007199254740993,9007199254740992] ');
   });
 
   it('can be read, replaced, dropped, edited as text and deleted', async () => {
@@ -105,12 +126,15 @@ describe('a JSON number that a double holds', () => {
     '0.00000000000000000000',
     '-0.0',
     '1E+100',
+    '0.10000000000000001',
+    '19.989999999999998',
+    '1.2345678901234568e+18',
     '0e999',
     '0.00000000000000000012',
     '1000000000000000000000000',
     '9007199254740992',
     '"1234567890123456789","1234567890123456800"',
-    '"\\"[0.10000000000000001]",0.1',
+    '"\\"[0.100000000000000001]",0.1',
   ])('is updated, however it is spelled: %s', async (number) => {
     await store.set('order', `{"n":[${number}]}`);
     await store.updateJson('order', pay);
