@@ -4,7 +4,7 @@ import type { SecureContextOptions, SecureVersion, Server, TLSSocket, TlsOptions
 import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 import type { RateLimitedLog } from './logger.ts';
-import { withTrustAnchors } from './trust-anchors.ts';
+import { watchTrustAnchors, withTrustAnchors } from './trust-anchors.ts';
 
 /**
  * TLS options and handshake limits shared by all encrypted ports. Only types are imported from `node:tls`, so that a
@@ -28,10 +28,6 @@ export interface PortTlsOptions {
   readonly clientCertificates: 'required' | 'requested' | 'none';
 }
 
-/** The OIDs of extended key usages. A certificate without that extension is valid for both. */
-export const SERVER_AUTHENTICATION = '1.3.6.1.5.5.7.3.1';
-export const CLIENT_AUTHENTICATION = '1.3.6.1.5.5.7.3.2';
-
 /** The handshake timeout. A healthy client needs a few ms; the margin is for slow networks and a busy event loop. */
 export const HANDSHAKE_TIMEOUT_MS = 5_000;
 /**
@@ -48,6 +44,34 @@ export function contextOptions({ ca, cert, key }: TlsIdentity, minVersion: Secur
     minVersion,
     // Renegotiation costs the server more than the client, and a resumed session could outlive its certificate.
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_NO_TICKET,
+  };
+}
+
+interface ContextKeeper {
+  replaceIdentity(identity: TlsIdentity): void;
+  /** Call it before each handshake, because a context keeps the trust anchors that were valid when it was created. */
+  refresh(): void;
+}
+
+/** Calls `apply` now, and again whenever new connections need another secure context. */
+export function keepContextCurrent(
+  initial: TlsIdentity,
+  minVersion: SecureVersion,
+  apply: (options: SecureContextOptions) => void,
+): ContextKeeper {
+  const use = (identity: TlsIdentity) => {
+    const isOutdated = watchTrustAnchors(identity.ca);
+    apply(contextOptions(identity, minVersion));
+    return { identity, isOutdated };
+  };
+  let current = use(initial);
+  return {
+    replaceIdentity(identity) {
+      current = use(identity);
+    },
+    refresh() {
+      if (current.isOutdated()) current = use(current.identity);
+    },
   };
 }
 
@@ -166,14 +190,19 @@ export interface PortSecurity {
 
 export const NO_PORT_SECURITY: PortSecurity = { replaceIdentity() {}, abortHandshakes() {} };
 
-/** Adds handshake limits to a TLS server, which must have been created with `listenerOptions` for `minVersion`. */
+/**
+ * Adds handshake limits to a TLS server, and keeps its context current. The server must have been created with
+ * `listenerOptions` for `minVersion`.
+ */
 export function secureServer(
   server: Server,
+  identity: TlsIdentity,
   guard: HandshakeGuardOptions,
   minVersion = CLIENT_TLS_VERSION_MIN,
 ): PortSecurity {
-  return {
-    replaceIdentity: (identity) => server.setSecureContext(contextOptions(identity, minVersion)),
-    abortHandshakes: guardHandshakes(server, guard),
-  };
+  const { replaceIdentity, refresh } = keepContextCurrent(identity, minVersion, (options) =>
+    server.setSecureContext(options),
+  );
+  server.prependListener('connection', refresh);
+  return { replaceIdentity, abortHandshakes: guardHandshakes(server, guard) };
 }

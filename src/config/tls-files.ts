@@ -4,8 +4,15 @@ import { createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
 import { describeFileError, unreadableFileRemedy } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
-import { CLIENT_AUTHENTICATION, SERVER_AUTHENTICATION, type TlsIdentity } from '../base/tls.ts';
-import { hasSigned, isIntermediateAnchor } from '../base/trust-anchors.ts';
+import type { TlsIdentity } from '../base/tls.ts';
+import {
+  allowsPurpose,
+  CLIENT_AUTHENTICATION,
+  hasSigned,
+  isIntermediateAnchor,
+  mayIssueFor,
+  SERVER_AUTHENTICATION,
+} from '../base/trust-anchors.ts';
 import { parseCertificates, readPem } from './pem.ts';
 import { filePermissionWarnings } from './problems.ts';
 import type { Config, TlsConfig } from './schema.ts';
@@ -16,7 +23,15 @@ import type { Config, TlsConfig } from './schema.ts';
 const EXPIRY_WARNING_DAYS = 30;
 const DAY_MS = 24 * 3600 * 1000;
 /** A node accepts some peer connections and initiates others. */
-const PEER_KEY_USAGES = [SERVER_AUTHENTICATION, CLIENT_AUTHENTICATION];
+const PEER_PURPOSES: readonly Purpose[] = [
+  { oid: SERVER_AUTHENTICATION, name: 'server authentication' },
+  { oid: CLIENT_AUTHENTICATION, name: 'client authentication' },
+];
+
+interface Purpose {
+  readonly oid: string;
+  readonly name: string;
+}
 
 export interface TlsFiles {
   readonly identity: TlsIdentity;
@@ -46,7 +61,8 @@ export function operatorTlsPaths(tls: TlsConfig, { nodes }: Config): (string | u
 /** Loads and validates a node's TLS files. @throws RaftkvError TLS_INVALID */
 export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: number): TlsFiles {
   const [ca, certFile, key] = nodeTlsPaths(tls, nodeId);
-  const files = readTls(ca, certFile, key);
+  const purposes = nodes.length > 1 && tls.peers === 'mutual' ? PEER_PURPOSES : [];
+  const files = readTls(ca, certFile, key, purposes);
   const certificate = new X509Certificate(files.identity.cert);
   if (!isNodeCertificate(certificate.subjectAltName, cluster, nodeId)) {
     throw tlsFileError(
@@ -54,9 +70,7 @@ export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: 
       `is not the certificate of node ${nodeId}: it lacks the subject alternative name URI:${nodeUri(cluster, nodeId)}`,
     );
   }
-  const purposes: readonly string[] | undefined = certificate.keyUsage;
-  const hasPeerTls = nodes.length > 1 && tls.peers === 'mutual';
-  if (hasPeerTls && purposes !== undefined && !PEER_KEY_USAGES.every((purpose) => purposes.includes(purpose))) {
+  if (!purposes.every(({ oid }) => allowsPurpose(certificate, oid))) {
     throw tlsFileError(
       certFile,
       'would be rejected by every other node: its extended key usage lacks client or server authentication',
@@ -131,7 +145,8 @@ function substituteNodeId(path: string, nodeId: number): string {
   return path.replaceAll('{id}', String(nodeId));
 }
 
-function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
+/** @param purposes what the CAs of the certificate must be allowed to issue for */
+function readTls(caFile: string, certFile: string, keyFile: string, purposes: readonly Purpose[] = []): TlsFiles {
   const ca = withTlsFileError(caFile, () => readPem(caFile));
   const cert = withTlsFileError(certFile, () => readPem(certFile));
   const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
@@ -142,7 +157,7 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
   const identity = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(key) };
   // Catch anything else that TLS would reject now, while the old certificates are still in use.
   withTlsFileError(certFile, () => createSecureContext({ ...identity }));
-  const problem = findChainProblem(chain, caCertificates);
+  const problem = findChainProblem(chain, caCertificates, purposes);
   if (problem !== '') throw tlsFileError(certFile, `would be rejected by the cluster: ${problem} (ca: ${caFile})`);
   const certificates = [
     ...chain.map((own) => datedCertificate(certFile, own)),
@@ -161,7 +176,11 @@ function subjectOnOneLine(subject: string): string {
 }
 
 /** Verifies a certificate chain up to a CA, as TLS does. Describes the first problem, or returns an empty string. */
-function findChainProblem(chain: readonly X509Certificate[], caCertificates: readonly X509Certificate[]): string {
+function findChainProblem(
+  chain: readonly X509Certificate[],
+  caCertificates: readonly X509Certificate[],
+  purposes: readonly Purpose[],
+): string {
   let [current] = chain;
   for (let i = 0; current !== undefined && i <= chain.length + caCertificates.length; i++) {
     const { subject, validFrom, validTo } = current;
@@ -169,6 +188,8 @@ function findChainProblem(chain: readonly X509Certificate[], caCertificates: rea
     if (Date.parse(validTo) < Date.now()) return `${name} expired on ${validTo}`;
     if (Date.parse(validFrom) > Date.now()) return `${name} is not valid before ${validFrom}`;
     const signed: X509Certificate = current;
+    const lacking = i === 0 ? undefined : purposes.find(({ oid }) => !mayIssueFor(signed, oid));
+    if (lacking !== undefined) return `the extended key usage of ${name} lacks ${lacking.name}`;
     const isTrusted = caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw));
     if (isTrusted && (signed.checkIssued(signed) || isIntermediateAnchor(signed, caCertificates))) return '';
     current = findIssuer(signed, caCertificates) ?? findIssuer(signed, chain.slice(1));

@@ -54,10 +54,8 @@ export async function loadSecrets(config: Config, nodeId: number, options: Loade
       const refreshNow = async (isForced: boolean) => {
         await users?.refresh(isForced);
         const changed = await identity?.refresh(isForced);
-        // TLS checks the dates of an intermediate trust anchor only when it is loaded; see base/trust-anchors.ts.
-        const toLoad = identity?.takeIfExpired() ?? changed;
-        if (toLoad) replaceIdentity(toLoad);
         if (!changed) return;
+        replaceIdentity(changed);
         logger.info({ cert: tls?.cert }, 'reloaded certificate and authority; new connections use them');
       };
       // A slow reload must not finish after a later one, and bring back what that has removed.
@@ -143,8 +141,6 @@ async function toLogins(entries: readonly Credential[], known: readonly Login[],
 
 interface IdentityLoader extends FileLoader<TlsIdentity> {
   warnOfExpiry(): void;
-  /** Returns the current identity if one of its certificates has expired since the previous call. */
-  takeIfExpired(): TlsIdentity | null;
 }
 
 async function loadIdentity(
@@ -166,15 +162,7 @@ async function loadIdentity(
     warnOfExpiry();
     return files.identity;
   });
-  let checkedMs = clock.wallMs();
-  const takeIfExpired = () => {
-    const sinceMs = checkedMs;
-    checkedMs = clock.wallMs();
-    const expiriesMs = current?.certificates.map(({ validTo }) => Date.parse(validTo)) ?? [];
-    const hasExpired = expiriesMs.some((expiryMs) => sinceMs <= expiryMs && expiryMs < checkedMs);
-    return hasExpired ? (current?.identity ?? null) : null;
-  };
-  return { ...loader, warnOfExpiry, takeIfExpired };
+  return { ...loader, warnOfExpiry };
 }
 
 function tlsByPort(tls: TlsConfig | undefined, identity: TlsIdentity | null): Secrets['tls'] {

@@ -1,10 +1,11 @@
 import { connect, createServer, type Server, type Socket } from 'node:net';
+import type { SecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
 import { lookupHost } from '../base/names.ts';
 import { isNodeCertificate } from '../base/node-names.ts';
 import {
-  contextOptions,
   type HandshakeGuardOptions,
+  keepContextCurrent,
   listenerOptions,
   NO_PORT_SECURITY,
   type PortSecurity,
@@ -43,10 +44,14 @@ export async function createTlsSockets(
 ): Promise<Sockets> {
   const tls = await import('node:tls');
   let identity = initial;
-  let secureContext = tls.createSecureContext(contextOptions(identity, TLS_VERSION_MIN));
+  let secureContext: SecureContext;
+  const dialer = keepContextCurrent(identity, TLS_VERSION_MIN, (options) => {
+    secureContext = tls.createSecureContext(options);
+  });
   let listener = NO_PORT_SECURITY;
   return {
     dial({ id, host, port }, onOpen) {
+      dialer.refresh();
       const socket = tls.connect(
         {
           host,
@@ -63,7 +68,7 @@ export async function createTlsSockets(
     createListener(onSocket) {
       const options = listenerOptions({ identity, clientCertificates: 'required' }, TLS_VERSION_MIN);
       const server = tls.createServer({ ...options, noDelay: true }, onSocket);
-      listener = secureServer(server, guard, TLS_VERSION_MIN);
+      listener = secureServer(server, identity, guard, TLS_VERSION_MIN);
       return server;
     },
     certifiesNode(socket, nodeId) {
@@ -73,7 +78,7 @@ export async function createTlsSockets(
     replaceIdentity(newIdentity) {
       // Keep the identity for a listener that does not exist yet, since replaying the log at startup can take minutes.
       identity = newIdentity;
-      secureContext = tls.createSecureContext(contextOptions(newIdentity, TLS_VERSION_MIN));
+      dialer.replaceIdentity(newIdentity);
       listener.replaceIdentity(newIdentity);
     },
     abortHandshakes: () => listener.abortHandshakes(),

@@ -1,12 +1,16 @@
+import { X509Certificate } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { systemClock } from '../../src/base/clock.ts';
 import { nodeUri, operatorUri } from '../../src/base/node-names.ts';
 import { withTrustAnchors } from '../../src/base/trust-anchors.ts';
 import { issueKeyPair, type KeyPair } from '../../src/cli/certificates/certificate-authority.ts';
+import { openSocket } from '../../src/client/nodes/socket.ts';
 import { loadConfig } from '../../src/config/load.ts';
+import { createTlsSockets } from '../../src/transport/sockets.ts';
 import { connectPatiently } from '../support/client-port.ts';
 import { type Cluster, createCluster, showLogOfFailure } from '../support/cluster.ts';
 import { createCompanyCas } from '../support/company-cas.ts';
@@ -47,10 +51,14 @@ async function writeCertificates(trusted: readonly KeyPair[], issuer: KeyPair): 
   }
 }
 
-async function start(trusted: readonly KeyPair[]): Promise<void> {
+async function create(trusted: readonly KeyPair[], issuer = cas.ours): Promise<void> {
   cluster = await createCluster({ nodes: IDS.length, inProcess: true, httpOrigins: [], settings: { tls: TLS } });
   mkdirSync(join(cluster.folder, 'certs'));
-  await writeCertificates(trusted, cas.ours);
+  await writeCertificates(trusted, issuer);
+}
+
+async function start(trusted: readonly KeyPair[], issuer = cas.ours): Promise<void> {
+  await create(trusted, issuer);
   await Promise.all(IDS.map((id) => cluster.start(id)));
   await Promise.all(IDS.map((id) => cluster.serving(id)));
 }
@@ -90,6 +98,22 @@ async function connectTrusting(ca: ConnectionOptions['ca'], timeoutMs = 60_000) 
   client.on('error', () => {});
   onTestFinished(() => client.close());
   return client;
+}
+
+/** Whether the client library's socket accepts the certificate of node 1. */
+function trustsNode(tls: ConnectionOptions): Promise<boolean> {
+  const socket = openSocket({ address: { host: '127.0.0.1', port: cluster.node(1).clientPort } }, tls);
+  return new Promise<boolean>((resolve) => {
+    socket.on('secureConnect', () => resolve(true)).on('error', () => resolve(false));
+  }).finally(() => socket.destroy());
+}
+
+const startOf = ({ cert }: KeyPair) => Date.parse(new X509Certificate(cert).validFrom);
+
+/** Sets the time for raftkv, but not for OpenSSL. */
+function setWallClock(nowMs: number): void {
+  const clock = vi.spyOn(Date, 'now').mockReturnValue(nowMs);
+  onTestFinished(() => clock.mockRestore());
 }
 
 describe.runIf(hasOpenssl)('a cluster whose CA is an intermediate', () => {
@@ -150,6 +174,80 @@ describe.runIf(hasOpenssl)('a cluster whose CA is an intermediate', () => {
     const expired = withTrustAnchors(options);
     later.mockRestore();
     expect(await respondsToText(expired)).toBe(false);
+  });
+
+  it.each([
+    ['serverAuth', []],
+    ['emailProtection', []],
+    ['clientAuth', ALL_PORTS],
+    ['anyExtendedKeyUsage', ALL_PORTS],
+  ])('admits the clients of another CA for %s to the ports %j', async (purposes, ports) => {
+    const other = createCompanyCas(purposes).next;
+    await start([cas.ours, other]);
+    expect(await portsOpenTo(other)).toEqual(ports);
+    expect(await portsOpenTo(cas.ours)).toEqual(ALL_PORTS);
+  });
+
+  it('serves if that CA may issue for servers and clients', async () => {
+    const { ours } = createCompanyCas('serverAuth,clientAuth');
+    await start([ours], ours);
+    expect(await cluster.command('cli', 'set', 'a', 'one')).toMatchObject({ code: 0 });
+  });
+
+  it('does not start if that CA may issue only for servers', async () => {
+    const { ours } = createCompanyCas('serverAuth');
+    await create([ours], ours);
+    await expect(cluster.start(1)).rejects.toThrow(/extended key usage of CN=ours lacks client authentication/);
+  });
+
+  it('admits the clients of the next CA from its start date to its end, without a reload', async () => {
+    await expect.poll(() => Date.now()).toBeGreaterThan(startOf(cas.ours) + 2_000);
+    const { next } = createCompanyCas();
+    setWallClock(startOf(next) - 1);
+    await start([cas.ours, next]);
+    expect(await portsOpenTo(next)).toEqual([]);
+    setWallClock(startOf(next));
+    expect(await portsOpenTo(next)).toEqual(ALL_PORTS);
+    const certificate = await issue(next);
+    setWallClock(startOf(next) + 31 * DAY_MS);
+    const address = { host: '127.0.0.1', port: cluster.node(1).clientPort };
+    expect(await respondsToText({ ...address, ca: cas.root.cert, ...certificate })).toBe(false);
+  });
+
+  it('is trusted by a running client from the start date of the CA to its end', async () => {
+    await start([cas.ours]);
+    const tls = { ca: cas.ours.cert, ...(await issue(cas.ours)) };
+    const trustsAfter = (elapsedMs: number) => {
+      const clock = vi.spyOn(Date, 'now').mockReturnValue(startOf(cas.ours) + elapsedMs);
+      const result = trustsNode(tls);
+      clock.mockRestore();
+      return result;
+    };
+    expect({
+      before: await trustsAfter(-1),
+      during: await trustsAfter(0),
+      after: await trustsAfter(31 * DAY_MS),
+    }).toEqual({ before: false, during: true, after: false });
+  });
+
+  it('is trusted by a dialing peer from the start date of the CA', async () => {
+    await start([cas.ours]);
+    const { cert, key } = await issue(cas.ours, nodeUri(clusterName(), 2));
+    const identity = { ca: Buffer.from(cas.ours.cert), cert: Buffer.from(cert), key: Buffer.from(key) };
+    const guard = { clock: systemClock, rateLimitedLog: { warn() {} }, portName: 'the peer port' };
+    setWallClock(startOf(cas.ours) - 1);
+    const sockets = await createTlsSockets(identity, clusterName(), guard);
+    const opens = () =>
+      new Promise<boolean>((resolve) => {
+        const socket = sockets.dial({ id: 1, host: '127.0.0.1', port: cluster.node(1).peerPort }, () => {
+          socket.destroy();
+          resolve(true);
+        });
+        socket.on('error', () => resolve(false));
+      });
+    expect(await opens()).toBe(false);
+    setWallClock(startOf(cas.ours));
+    expect(await opens()).toBe(true);
   });
 
   it.each([

@@ -299,20 +299,6 @@ describe('the secrets of a node', () => {
     expect(replaced).toEqual([next]);
   });
 
-  it('are applied again, once, when a CA expires, so that it stops being a trust anchor', async () => {
-    const identity = await writeIdentity();
-    const { watch } = await loadSecrets({ ...secured(), authFile: undefined }, 1, options);
-    const applied: TlsIdentity[] = [];
-    const { stop } = watch((each) => applied.push(each));
-    await look();
-    expect(applied).toEqual([]);
-    manual.advance(2 * DAY_MS);
-    await expect.poll(() => applied).toEqual([identity]);
-    await look();
-    expect(applied).toEqual([identity]);
-    stop();
-  });
-
   it('cause a daily warning from 30 days before a certificate expires, including the CA certificate', async () => {
     const validity = { notBefore: new Date(Date.now() - DAY_MS), notAfter: new Date(Date.now() + 31.5 * DAY_MS) };
     const uris = [nodeUri(base.cluster, 1)];

@@ -4,8 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { KeyPair } from '../../src/cli/certificates/certificate-authority.ts';
 
-/** Creates a company's root CA and three intermediates below it, which are valid for 30 days. Needs `openssl`. */
-export function createCompanyCas(): Record<'root' | 'ours' | 'next' | 'sibling', KeyPair> {
+/**
+ * Creates a company's root CA and three intermediates below it, which are valid for 30 days. Needs `openssl`.
+ * @param purposes the extended key usage of the intermediates, in OpenSSL's notation
+ */
+export function createCompanyCas(purposes?: string): Record<'root' | 'ours' | 'next' | 'sibling', KeyPair> {
   const cwd = mkdtempSync(join(tmpdir(), 'raftkv-cas-'));
   const create = (name: string): KeyPair => {
     const args = [
@@ -13,6 +16,7 @@ export function createCompanyCas(): Record<'root' | 'ours' | 'next' | 'sibling',
       `-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ${name}.key`,
       '-addext basicConstraints=critical,CA:true -addext keyUsage=critical,keyCertSign',
       ...(name === 'root' ? [] : ['-CA root.crt -CAkey root.key']),
+      ...(name === 'root' || purposes === undefined ? [] : [`-addext extendedKeyUsage=${purposes}`]),
     ];
     execFileSync('openssl', args.join(' ').split(' '), { cwd, stdio: 'pipe' });
     const read = (extension: string) => readFileSync(join(cwd, `${name}.${extension}`), 'utf8');

@@ -10,8 +10,14 @@ import {
 } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../base/clock.ts';
-import { CLIENT_AUTHENTICATION, HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
-import { certificatesInPem, hasPemCertificate, withTrustAnchors } from '../../base/trust-anchors.ts';
+import { HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
+import {
+  allowsPurpose,
+  CLIENT_AUTHENTICATION,
+  certificatesInPem,
+  hasPemCertificate,
+  withTrustAnchors,
+} from '../../base/trust-anchors.ts';
 import type { NodeAddress } from './greeting.ts';
 
 /** @param inspectsCertificate for a caller that does not retry, and so must explain the first hangup */
@@ -41,12 +47,13 @@ let latest: { readonly content: unknown[]; readonly context: SecureContext } | u
 
 /**
  * Parsing certificates takes milliseconds, which every attempt to reach a stopped node would cost. The options are
- * compared by content, because applications replace certificates in them.
+ * compared by content, because applications replace certificates in them, and trust anchors become valid and expire.
  */
 function secureContextOf(tls: ConnectionOptions): SecureContext {
-  const content = Object.entries(tls).flat(2);
+  const options = withTrustAnchors(tls);
+  const content = Object.entries(options).flat(2);
   if (!latest || !isDeepStrictEqual(content, latest.content))
-    latest = { content, context: createSecureContext(withTrustAnchors(tls)) };
+    latest = { content, context: createSecureContext(options) };
   return latest.context;
 }
 
@@ -66,8 +73,7 @@ export function findCertificateFlaw(socket: Socket, ca: ConnectionOptions['ca'] 
   if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return null;
   const rejected = 'the node does not accept the client certificate';
   if (Date.parse(own.validTo) < systemClock.wallMs()) return `${rejected}, which expired on ${own.validTo}; renew it`;
-  const purposes: readonly string[] | undefined = own.keyUsage;
-  if (purposes !== undefined && !purposes.includes(CLIENT_AUTHENTICATION))
+  if (!allowsPurpose(own, CLIENT_AUTHENTICATION))
     return `${rejected}, whose extended key usage lacks client authentication`;
   const issuers = [new X509Certificate(issuerCertificate.raw), ...[ca].flat().flatMap(certificatesInPem)];
   if (!issuers.some(({ publicKey }) => own.verify(publicKey))) return `${rejected}, which is from another CA`;

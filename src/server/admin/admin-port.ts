@@ -234,7 +234,8 @@ async function createHttpServer({ tls, clock, logger }: AdminPortOptions) {
   const https = await import('node:https');
   const server = https.createServer({ ...HTTP_LIMITS, ...listenerOptions(tls, CLIENT_TLS_VERSION_MIN) });
   const rateLimitedLog = createRateLimitedLog(clock, logger);
-  return { server, security: secureServer(server, { clock, rateLimitedLog, portName: 'the admin port' }) };
+  const guard = { clock, rateLimitedLog, portName: 'the admin port' };
+  return { server, security: secureServer(server, tls.identity, guard) };
 }
 
 function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {

@@ -64,5 +64,5 @@ async function createListener(tls: PortTlsOptions | null, guard: HandshakeGuardO
   if (tls === null) return { server: createServer(), event: 'connection', security: NO_PORT_SECURITY };
   const { createServer: createTlsServer } = await import('node:tls');
   const server = createTlsServer(listenerOptions(tls, CLIENT_TLS_VERSION_MIN));
-  return { server, event: 'secureConnection', security: secureServer(server, guard) };
+  return { server, event: 'secureConnection', security: secureServer(server, tls.identity, guard) };
 }
