@@ -41,7 +41,7 @@ export async function requireProtectedPorts(
   const ports = exposed.map(({ setting, host, port }) => `${setting} ${hostAndPort(host, port)}`);
   throw new UnsafeConfigError(
     `node ${node.id} would give its data to anyone on the network, without authentication, on ${ports.join(', ')}`,
-    `${describeProtection(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
+    `${describeRemedy(config, exposed)} Or, if you trust everyone who can reach the node, set ` +
       'RAFTKV_TRUSTED_NETWORK=true, or with startNode, "trustedNetwork": true in its configuration. ' +
       'See docs/guides/security.md.',
   );
@@ -69,12 +69,23 @@ function isAuthenticated({ tls, authFile }: Config, kind: PortKind): boolean {
   return tls?.[TLS_FIELDS[kind]] === 'mutual' || (authFile !== undefined && kind !== 'peer');
 }
 
+/** Names the safest way first. */
+function describeRemedy(config: Config, exposed: readonly DataPort[]): string {
+  const others = exposed.filter(({ kind }) => kind !== 'peer');
+  if (config.nodes.length > 1 || others.length === exposed.length)
+    return `To protect the node, ${describeProtection(config, exposed)}`;
+  const closePeerPort = 'Set "peerListenHost": "127.0.0.1" for the node, because a single node has no peers.';
+  return others.length > 0
+    ? `${closePeerPort} For the other ports, ${describeProtection(config, others)}`
+    : `${closePeerPort} If you plan to add nodes, ${describeProtection(config, exposed)}`;
+}
+
 function describeProtection({ tls }: Config, exposed: readonly DataPort[]): string {
   const fields = new Set(exposed.map(({ kind }) => `tls.${TLS_FIELDS[kind]}`));
   const certificates =
     tls === undefined
-      ? 'Add the TLS setting that `raftkv certs` prints'
-      : `Set ${[...fields].join(' and ')} to "mutual"`;
+      ? 'add the TLS setting that `raftkv certs` prints'
+      : `set ${[...fields].join(' and ')} to "mutual"`;
   return fields.has('tls.peers')
     ? `${certificates}; passwords do not protect the peer port.`
     : `${certificates}, or add an authFile.`;
