@@ -1,3 +1,4 @@
+import type { LookupAddress } from 'node:dns';
 import { type AddressInfo, createServer, isIP, type LookupFunction, type Server } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import type { Clock } from './clock.ts';
@@ -116,11 +117,14 @@ export interface ListenOptions {
   readonly setting: string;
   readonly clock: Pick<Clock, 'after'>;
   readonly logger: Pick<Logger, 'warn'>;
-  readonly lookup?: LookupFunction;
+  /** A port that was checked must get the lookup function of the check; see `createPinnedLookup`. */
+  readonly lookup?: LookupFunction | undefined;
   /** Aborts waiting for the host name to resolve. The promise is then rejected with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
+/** `localhost` is both 127.0.0.1 and ::1, and a client may try only one. Any other name gets a single address. */
+const LISTEN_ADDRESSES_MAX = 2;
 /** The interval between lookups. An orchestrator may publish a new pod's DNS name seconds after starting it. */
 const DNS_RETRY_DELAY_MS = 1_000;
 /** The lookup errors worth retrying: the name does not exist yet, or no DNS server responded. */
@@ -162,9 +166,31 @@ export async function findListenAddresses(
   if (isIP(host) !== 0) return [host];
   return new Promise((resolve) => {
     lookup(host, { all: host.toLowerCase() === 'localhost' }, (error, found) => {
-      resolve(error ?? (Array.isArray(found) ? found.map(({ address }) => address) : [String(found)]));
+      resolve(error ?? selectAddresses(Array.isArray(found) ? found.map(({ address }) => address) : [String(found)]));
     });
   });
+}
+
+/** Hosts files repeat addresses, and some Macs list a link-local one for `localhost` beside the loopback addresses. */
+function selectAddresses(found: readonly string[]): readonly string[] {
+  const loopback = found.filter(isLoopback);
+  return [...new Set(loopback.length > 0 ? loopback : found)].slice(0, LISTEN_ADDRESSES_MAX);
+}
+
+/**
+ * Returns a lookup function for `ListenOptions` that repeats its first answer for each name. Otherwise, a name could
+ * resolve to loopback when a port is checked, and to a network address when the port is bound.
+ */
+export function createPinnedLookup(): LookupFunction {
+  const answers = new Map<string, string | LookupAddress[]>();
+  return (name, options, callback) => {
+    const known = answers.get(name);
+    if (known !== undefined) return callback(null, known);
+    lookupHost(name, options, (error, found) => {
+      if (error === null) answers.set(name, found);
+      callback(error, found);
+    });
+  };
 }
 
 type ListenFailure = NodeJS.ErrnoException | null;
@@ -172,10 +198,7 @@ type ListenFailure = NodeJS.ErrnoException | null;
 /** The errors for an address that this machine lacks. For example, many hosts files list ::1 even without IPv6. */
 const NO_SUCH_ADDRESS_CODES = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
-/**
- * Listens on up to two addresses, because `localhost` is both 127.0.0.1 and ::1, and a client may try only one. A
- * server binds a single address, so a second listener forwards its connections to `server`.
- */
+/** A server binds a single address, so a second listener forwards its connections to `server`. */
 async function listenOnAddresses(
   server: Server,
   addresses: readonly string[],

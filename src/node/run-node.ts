@@ -1,5 +1,12 @@
 import { readFile } from 'node:fs/promises';
-import { hostAndPort, isLoopback, isThisMachine, waitForListenAddresses } from '../base/addresses.ts';
+import type { LookupFunction } from 'node:net';
+import {
+  createPinnedLookup,
+  hostAndPort,
+  isLoopback,
+  isThisMachine,
+  waitForListenAddresses,
+} from '../base/addresses.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -63,6 +70,8 @@ interface NodeAssembly {
   readonly context: NodeContext;
   /** Whether the node waits for an existing cluster instead of bootstrapping a new one. */
   readonly isJoining: boolean;
+  /** Gives every port the addresses that `requireProtectedPorts` has checked. */
+  readonly lookup: LookupFunction;
   readonly secrets: Secrets;
   /** Shared by the client port and the admin port. */
   readonly denials: Denials;
@@ -89,8 +98,15 @@ interface NodeAssembly {
 export const runNode: RunNode = async (config, nodeId, context) => {
   const node = findNode(config, nodeId);
   if (node === undefined) throw new RaftkvError('CONFIG_INVALID', `the cluster has no node ${nodeId}`);
+  const lookup = createPinnedLookup();
   await requireProtectedPorts(config, node, (port) =>
-    waitForListenAddresses({ ...port, clock: systemClock, logger: context.logger, signal: context.interrupted }),
+    waitForListenAddresses({
+      ...port,
+      lookup,
+      clock: systemClock,
+      logger: context.logger,
+      signal: context.interrupted,
+    }),
   );
   const secrets = await loadSecrets(config, node.id, { logger: context.logger, clock: systemClock });
   // Logged before the store is loaded, which may get the node killed.
@@ -101,6 +117,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     node,
     context,
     isJoining: context.join || !(await mayBootstrap(config, node, context.logger)),
+    lookup,
     secrets,
     denials: new Denials(createRateLimitedLog(systemClock, context.logger)),
     stalls: new StallDetector({ clock: systemClock, logger: context.logger, cpuMs: processCpuMs }),
@@ -205,6 +222,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
     getReplica: () => (assembly.readiness === STOPPING_READINESS ? null : (components.replica?.replica ?? null)),
+    lookup: assembly.lookup,
     signal: context.interrupted,
   };
   const admin = await openAdminPort({
@@ -328,6 +346,7 @@ async function openClientPorts(assembly: NodeAssembly, { replica, metrics }: Ope
   const clients = await openClientPort({
     host: listenHost(node, 'client'),
     port: node.clientPort,
+    lookup: assembly.lookup,
     clock: systemClock,
     logger: context.logger,
     replica,
@@ -390,8 +409,9 @@ function createPeerTransport(assembly: NodeAssembly, incarnation: number, cluste
     clusterName: config.cluster,
     incarnation,
     clusterId,
-    listen: { host: listenHost(node, 'peer'), port: node.peerPort },
+    listen: { host: listenHost(node, 'peer'), port: node.peerPort, lookup: assembly.lookup },
     peers: config.nodes.map(({ id, host, peerPort }) => ({ id, host, port: peerPort })),
+    listenHosts: new Map(config.nodes.map((peer) => [peer.id, listenHost(peer, 'peer')])),
     clock: systemClock,
     random: systemRandom,
     logger: context.logger,

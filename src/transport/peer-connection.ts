@@ -1,9 +1,9 @@
 // A long-lived connection to one peer on one channel. It dials with backoff, replaces failed sockets and keeps
 // statistics.
 
-import { hostAndPort } from '../base/addresses.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger, RateLimitedLog } from '../base/logger.ts';
+import { describeDialFailure, findFamilyMismatch, unreachableError } from './dial-failure.ts';
 import type { Channel, Refusal, RefusalCode } from './handshake.ts';
 import {
   isPeerProtocolError,
@@ -32,6 +32,8 @@ export interface PeerConnectionContext extends PeerSocketContext {
   readonly random: () => number;
   readonly logger: Logger;
   readonly rateLimitedLog: RateLimitedLog;
+  /** See `TcpTransportOptions`. */
+  readonly listenHosts: ReadonlyMap<number, string> | undefined;
   /**
    * Called just before a connection comes up, to deliver pending disconnect events first. Their handlers may release
    * this connection too.
@@ -288,14 +290,24 @@ export class PeerConnection {
   }
 
   #recordAndLogClose(cause: Error | null, wasCurrent: boolean, remoteRefusalCode: RefusalCode | null): void {
-    const { rateLimitedLog } = this.#context;
+    const { rateLimitedLog, listenHosts } = this.#context;
     const address = this.#owner.address();
     const fields = { peer: this.#peerId, host: address.host, port: address.port };
     if (isRefusal(cause)) this.#counters.refusals += 1;
     if (isPeerProtocolError(cause)) this.#counters.invalidFrames += 1;
     // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
-    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: cause.message };
+    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: describeDialFailure(cause) };
+    // An earlier connection shows that the families are no obstacle, for example because a proxy translates them.
+    const mismatch =
+      isInformative && this.#channel === 'main' && this.#counters.connects === 0
+        ? findFamilyMismatch(address, listenHosts?.get(this.#peerId) ?? '', cause)
+        : null;
+    if (mismatch !== null) {
+      this.#lastProblem = { refused: false, problem: mismatch.message };
+      rateLimitedLog.warn(`peer ${this.#peerId} address family`, mismatch, fields);
+      return;
+    }
     // Do not log probes that fail or are refused for their direction, since both are expected.
     const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;
@@ -350,13 +362,4 @@ function closeGracefully(
     });
     connection.closeGracefully(reason);
   });
-}
-
-function unreachableError(peer: PeerAddress, cause: Error | null): RaftkvError {
-  const detail = cause?.message ?? 'the peer closed the connection during the handshake';
-  return new RaftkvError(
-    'PEER_UNREACHABLE',
-    `node ${peer.id} cannot be reached at ${hostAndPort(peer.host, peer.port)}: ${detail}`,
-    'Start that node, or check its host and peerPort and the firewall between the two.',
-  );
 }

@@ -1,5 +1,5 @@
 import type { AddressInfo, Server, Socket } from 'node:net';
-import { isLoopback, isThisMachine, listen } from '../base/addresses.ts';
+import { isLoopback, isThisMachine, type ListenOptions, listen } from '../base/addresses.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
@@ -53,9 +53,11 @@ export interface TcpTransportOptions {
   /** The random number that identifies this process (docs/internals/design/raft.md, "Proposer sessions"). */
   readonly incarnation: number;
   /** The address to listen on. With port 0, the system chooses a free port; see `TcpTransport.port`. */
-  readonly listen: { readonly host: string; readonly port: number };
+  readonly listen: Pick<ListenOptions, 'host' | 'port' | 'lookup'>;
   /** The initial peers, used until `setPeers` is called. An entry for this node itself is ignored. */
   readonly peers: readonly PeerAddress[];
+  /** Where each peer listens according to the configuration, by id. Only explains why a peer is unreachable. */
+  readonly listenHosts?: ReadonlyMap<number, string>;
   readonly clock: Clock;
   /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
@@ -124,7 +126,7 @@ export class TcpTransport implements Transport {
   }
 
   async start(events: TransportEvents): Promise<void> {
-    const { clock, random, logger, tls, clusterName, signal } = this.#options;
+    const { clock, random, logger, tls, clusterName, listenHosts, signal } = this.#options;
     const limits = this.#limits;
     const rateLimitedLog = this.#rateLimitedLog;
     if (tls) {
@@ -139,7 +141,7 @@ export class TcpTransport implements Transport {
     this.#warnIfUnreachable((listener.address() as AddressInfo).address);
     this.#listener = listener;
     this.#listener.on('error', (error) => rateLimitedLog.warn('listener', error, {}));
-    this.#peers = new PeerSet(context);
+    this.#peers = new PeerSet({ ...context, listenHosts });
     this.#peers.set(this.#initialPeers, this.#removedIds);
   }
 

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type LookupFunction, Server } from 'node:net';
+import { type AddressInfo, connect, createServer, isIP, type LookupFunction, Server } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, vi } from 'vitest';
-import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
+import { findListenAddresses, hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { platformHas } from '../support/platform.ts';
 
@@ -137,6 +137,17 @@ describe('listening', () => {
     await listen(server, { ...options(lookup), host: 'localhost' });
     expect(server.address()).toMatchObject({ address: '127.0.0.1' });
     await new Promise((resolve) => server.close(resolve));
+  });
+
+  it.each([
+    ['127.0.0.1 ::1 fe80::1%lo0', '127.0.0.1 ::1'],
+    ['127.0.0.1 fe80::1%lo0', '127.0.0.1'],
+    ['127.0.0.1 127.0.0.1 ::1', '127.0.0.1 ::1'],
+    ['192.0.2.1', '192.0.2.1'],
+  ])('of a localhost with the addresses %s, selects %s', async (listed, selected) => {
+    const addresses = listed.split(' ').map((address) => ({ address, family: isIP(address) }));
+    const lookup: LookupFunction = (_name, _options, callback) => callback(null, addresses);
+    expect(await findListenAddresses('localhost', lookup)).toEqual(selected.split(' '));
   });
 
   it('stops waiting for a name when aborted', async () => {

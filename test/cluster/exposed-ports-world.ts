@@ -24,15 +24,20 @@ const LAUNCHERS = {
   ],
 };
 
-const [scenario, directory = '', argument = ''] = process.argv.slice(2);
+const [scenario = '', directory = '', argument = ''] = process.argv.slice(2);
 process.chdir(directory);
 execFileSync('ip', ['link', 'set', 'lo', 'up']);
 for (const host of HOSTS) execFileSync('ip', ['address', 'add', `${host}/32`, 'dev', 'lo']);
 
 const writeConfig = (settings: object) => writeFileSync('cluster.json', JSON.stringify({ cluster: 'a', ...settings }));
 
-/** Starts a process, and waits until it serves or exits. */
-async function launch(args: string[], trusts?: string) {
+function mountHostsFile(content: string): void {
+  writeFileSync('hosts', content);
+  execFileSync('mount', ['--bind', 'hosts', '/etc/hosts']);
+}
+
+/** Starts a process, and waits until it serves or exits, or until `isEnough` accepts its output. */
+async function launch(args: string[], trusts?: string, isEnough = (_text: string) => false) {
   const child = spawn(process.execPath, args, { env: { ...process.env, RAFTKV_TRUSTED_NETWORK: trusts } });
   const closed = once(child, 'close');
   let text = '';
@@ -41,7 +46,7 @@ async function launch(args: string[], trusts?: string) {
     for (const stream of [child.stdout, child.stderr])
       stream.on('data', (chunk) => {
         text += chunk;
-        if (text.includes('"serving"')) resolve(null);
+        if (isEnough(text) || text.includes('"serving"')) resolve(null);
       });
   });
   const stop = async () => {
@@ -59,8 +64,7 @@ interface Changes {
 }
 
 async function startEach(configurations: [string, Changes][]) {
-  writeFileSync('hosts', `${HOSTS[0]} db-1 localhost\n127.0.1.1 laptop\n`);
-  execFileSync('mount', ['--bind', 'hosts', '/etc/hosts']);
+  mountHostsFile(`${HOSTS[0]} db-1 localhost\n127.0.1.1 laptop\n`);
   writeFileSync('users.txt', 'ada:secret\n', { mode: 0o600 });
   const base = { id: 1, host: HOSTS[0], ...PORTS, httpPort: 15_211 };
   writeConfig({ nodes: [base] });
@@ -74,6 +78,46 @@ async function startEach(configurations: [string, Changes][]) {
     rmSync('raftkv-data', { recursive: true, force: true });
   }
   return outcomes;
+}
+
+function listeningAddresses(): string[] {
+  const lines = execFileSync('ss', ['-Hltn'], { encoding: 'utf8' }).match(/\S+:\d+/g) ?? [];
+  return [...new Set(lines.map((address) => address.replace(/:\d+$/, '')))].sort();
+}
+
+async function startOnLocalhost(hostsFile: string) {
+  mountHostsFile(hostsFile);
+  writeConfig({ nodes: [{ id: 1, host: 'localhost', ...PORTS }] });
+  const { exit } = await launch(LAUNCHERS.node);
+  return { exit, addresses: listeningAddresses() };
+}
+
+/** The node checks `laptop`, and then waits for the name of its HTTP port. Meanwhile, `laptop` moves to the network. */
+async function moveNameDuringStart() {
+  mountHostsFile('127.0.1.1 laptop\n');
+  writeConfig({ nodes: [{ id: 1, host: 'laptop', ...PORTS, httpPort: 15_211, httpListenHost: 'late' }] });
+  let hasMoved = false;
+  const { exit } = await launch(LAUNCHERS.node, undefined, (text) => {
+    if (!hasMoved && text.includes('waiting for the name late')) {
+      hasMoved = true;
+      writeFileSync('hosts', `${HOSTS[0]} laptop\n127.0.1.1 late\n`);
+    }
+    return false;
+  });
+  return { exit, hasMoved, addresses: listeningAddresses() };
+}
+
+/** Returns each node's log. Node.js reports the failure of one address differently from that of several. */
+async function startWithIpv6Names(listenHost: string) {
+  execFileSync('ip', ['address', 'add', '2001:db8::1/128', 'dev', 'lo', 'nodad']);
+  mountHostsFile('::1 db-1 db-2\n2001:db8::1 db-2\n');
+  const nodes = [1, 2].map((id) => {
+    const ports = Object.entries(PORTS).map(([name, port]) => [name, port + id]);
+    return { id, host: `db-${id}`, listenHost, ...Object.fromEntries(ports) };
+  });
+  writeConfig({ nodes });
+  const start = (id: number) => launch([BIN, 'node', '--id', `${id}`], 'true', (text) => text.includes('IPv6'));
+  return (await Promise.all([1, 2].map(start))).map(({ text }) => text);
 }
 
 const WRITERS = 8;
@@ -125,6 +169,13 @@ async function upgrade(releasedBin: string) {
   return { exitWithoutVariable: refused.exit, isDataUnchanged, failures, acknowledged, counter };
 }
 
-const result = scenario === 'start' ? await startEach(JSON.parse(argument)) : await upgrade(argument);
+const SCENARIOS: Record<string, () => Promise<unknown>> = {
+  start: () => startEach(JSON.parse(argument)),
+  localhost: () => startOnLocalhost(argument),
+  move: moveNameDuringStart,
+  ipv6: () => startWithIpv6Names(argument),
+  upgrade: () => upgrade(argument),
+};
+const result = await SCENARIOS[scenario]?.();
 // The nodes end with the namespace.
 process.stdout.write(JSON.stringify(result), () => process.exit(0));

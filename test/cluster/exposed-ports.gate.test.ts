@@ -66,6 +66,29 @@ describe.skipIf(UNSHARE === undefined)('ports on a network (needs network namesp
     });
   });
 
+  it('stay on loopback if localhost also has a link-local address, as on some Macs', async () => {
+    const hostsFile = '127.0.0.1 localhost\n::1 localhost\nfe80::1%lo0 localhost\n';
+    expect(await run('localhost', hostsFile)).toEqual({ exit: null, addresses: ['127.0.0.1', '[::1]'] });
+  });
+
+  it('stay on the address that was checked if the name moves during the start', async () => {
+    expect(await run('move', '')).toEqual({ exit: null, hasMoved: true, addresses: ['127.0.1.1'] });
+  });
+
+  it('log the cause and the step if they are on IPv4 and their names have only IPv6 addresses', async () => {
+    const [first, second] = await run('ipv6', '0.0.0.0');
+    expect(first).toMatch(/node 2 .*0\.0\.0\.0.* db-2 has only IPv6 addresses/);
+    expect(second).toMatch(/node 1 .*0\.0\.0\.0.* db-1 has only IPv6 addresses/);
+    expect(first).toMatch(/listenHost.* to ::/);
+  });
+
+  it('form a cluster on :: if their names have only IPv6 addresses', async () => {
+    expect(await run('ipv6', '::')).toEqual([
+      expect.stringContaining('"serving"'),
+      expect.stringContaining('"serving"'),
+    ]);
+  });
+
   it('let a cluster of 1.3.4 upgrade node by node with the variable, and keep serving without it', async () => {
     const result = await run('upgrade', join(await builtRelease('1.3.4'), 'bin/raftkv.js'));
     expect(result).toMatchObject({ exitWithoutVariable: 1, isDataUnchanged: true, failures: [] });

@@ -23,7 +23,8 @@ export function scenarioRunner(unshareOptions: readonly string[] | undefined, sc
     // tsx names a socket in TMPDIR after its pid, which is 1 in every namespace, so scenarios cannot share a TMPDIR.
     const options = { env: { ...process.env, TMPDIR: directory }, timeout: timeoutMs, maxBuffer: 2 ** 28 };
     try {
-      const { stdout } = await promisify(execFile)('unshare', command, options);
+      // `unshare --fork` ignores SIGTERM, so the default signal would not end a scenario that hangs.
+      const { stdout } = await promisify(execFile)('unshare', command, { ...options, killSignal: 'SIGKILL' });
       console.log(`${scenario}: ${stdout.trim()}`);
       return JSON.parse(stdout);
     } finally {

@@ -104,7 +104,7 @@ interface NodeIdentity {
 
 export type AdminReplica = LeaderReplica & Pick<Replica, 'backup'> & { readonly logExport: LogExport };
 
-export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 'signal'> {
+export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 'lookup' | 'signal'> {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly identity: NodeIdentity;
@@ -212,9 +212,9 @@ async function openPort(
     void runHandler(permission === 'none' ? run : () => runInOrder(run, response), path, response, options.logger);
   });
   server.on('clientError', (error, socket) => handleClientError(error, socket, options.clock));
-  const { host, port: requestedPort, clock, logger, signal } = options;
+  const { host, port: requestedPort, clock, logger, lookup, signal } = options;
   const names = { portName: `${kind} port`, setting: `${kind}Port` };
-  const port = await listen(server, { host, port: requestedPort, ...names, clock, logger, signal });
+  const port = await listen(server, { host, port: requestedPort, ...names, clock, logger, lookup, signal });
   server.on('error', (err) => options.logger.error({ err }, `the ${kind} port failed`));
   return { port, replaceIdentity: security.replaceIdentity, close: () => closeServer(server, security) };
 }

@@ -32,8 +32,8 @@ export type ClientPort = Awaited<ReturnType<typeof openClientPort>>;
 export async function openClientPort(options: ClientPortOptions) {
   const limits: ClientLimits = { ...DEFAULT_CLIENT_LIMITS, ...options.limits };
   const clients = new ConnectionSet();
-  const { clock, logger, tls, signal, http } = options;
-  const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
+  const { clock, logger, tls, lookup, signal, http } = options;
+  const shared = { clock, logger, tls, lookup, signal, backlog: limits.backlogMax };
   const noteAccepted = (): void => host.acceptBursts.noteAccepted();
   const open = (setting: 'clientPort' | 'httpPort', portName: string, address: { host: string; port: number }) =>
     openListener({ ...shared, host: address.host, port: address.port, portName, setting }, noteAccepted, (socket) =>
