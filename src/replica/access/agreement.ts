@@ -21,6 +21,8 @@ export class AccessAgreement extends Component {
   /** What the node enforces: the agreement, unless the node has had no leader since it reloaded its files. */
   #enforced = ALL_RIGHTS;
   #reference = this.context.meta.referenceNodes ?? NO_REFERENCE;
+  /** The reference nodes that were named with `#agreed`. A report can bring newer ones. */
+  #referenceOfAgreed = NO_REFERENCE;
   /** The term in which this node last reported its rights. */
   #reportedTerm = this.core.term;
   /** The latest report of each connected peer that has sent one. */
@@ -52,7 +54,7 @@ export class AccessAgreement extends Component {
     if (message.kind === 'accessReport') {
       this.#reports.set(peer, message);
       this.#countVotes();
-    } else if (message.term >= this.core.term) this.#adopt(message.rights);
+    } else if (message.term >= this.core.term) this.#adopt(message.rights, message.reference);
   }
 
   override onPeerConnected(peer: NodeId, { protocolMax }: PeerHello): void {
@@ -73,7 +75,7 @@ export class AccessAgreement extends Component {
     if (this.#reportedTerm !== this.core.term) this.#broadcast('accessReport');
     this.#reportedTerm = this.core.term;
     // A leader that does not exchange rights would never agree to a new login.
-    if (this.#peers.get(this.core.leader) === false) this.#adopt(ALL_RIGHTS);
+    if (this.#peers.get(this.core.leader) === false) this.#adopt(ALL_RIGHTS, NO_REFERENCE);
     this.#countVotes();
     if (this.core.leader !== NO_NODE) this.#enforce(this.#agreed);
   }
@@ -95,15 +97,29 @@ export class AccessAgreement extends Component {
     if (2 * votes.size <= voters.length) return;
     const { sequence, ids } = this.#reference;
     const agreed = agreeOnRights(votes, voters.length, ids);
-    // A cluster without logins has nothing to decide, and so nothing to write to disk.
-    const isOpen = areSameRights(agreed, ALL_RIGHTS);
-    const matching = [...votes].filter(([, vote]) => !isOpen && areSameRights(vote, agreed)).map(([id]) => id);
+    const matching = this.#findMatchingNodes(voters, votes, agreed);
     const isNewReference = matching.join() !== ids.join();
     if (isNewReference) this.#keepIfNewer({ term, sequence: sequence + 1, ids: matching });
     const isNew = isNewReference || this.#counted?.term !== term || !areSameRights(agreed, this.#agreed);
     this.#counted = { term, voters };
-    this.#adopt(agreed);
+    this.#adopt(agreed, this.#reference);
     if (isNew) this.#broadcast('accessAgreement');
+  }
+
+  /**
+   * An absent reference node remains one while the agreement is the same. It could otherwise return just as the last
+   * other one fails, and the users whom only those two know would be locked out.
+   */
+  #findMatchingNodes(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, Rights>, agreed: Rights): NodeId[] {
+    // A cluster without logins has nothing to decide, and so nothing to write to disk.
+    if (areSameRights(agreed, ALL_RIGHTS)) return [];
+    const { term, sequence, ids } = this.#referenceOfAgreed;
+    const isNewest = term === this.#reference.term && sequence === this.#reference.sequence;
+    const isUnchanged = isNewest && areSameRights(agreed, this.#agreed);
+    return voters.filter((id) => {
+      const vote = votes.get(id);
+      return vote === undefined ? isUnchanged && ids.includes(id) : areSameRights(vote, agreed);
+    });
   }
 
   /** Returns null for an absent voter. A report of an earlier term may be from before this node was cut off. */
@@ -114,8 +130,9 @@ export class AccessAgreement extends Component {
     return report?.term === this.core.term ? report.rights : null;
   }
 
-  #adopt(agreed: Rights): void {
+  #adopt(agreed: Rights, reference: ReferenceNodes): void {
     this.#agreed = agreed;
+    this.#referenceOfAgreed = reference;
     this.#enforce(agreed);
   }
 

@@ -47,6 +47,28 @@ describe('the agreement on rights', () => {
     expect(present.map((id) => agreed.get(id))).toEqual(present.map(() => NEW));
   });
 
+  it('outlasts two updated nodes that are down in turn', async () => {
+    const { cluster, agreed, push } = await start();
+    await push(NEW, 1, 2);
+    cluster.kill(1);
+    await cluster.run(4 * ELECTION_MS);
+    cluster.kill(2);
+    await cluster.restart(1);
+    await cluster.run(4 * ELECTION_MS);
+    expect([agreed.get(1), agreed.get(3)]).toEqual([NEW, NEW]);
+  });
+
+  it('does not let a node decide that was down during a later change', async () => {
+    const { cluster, agreed, push } = await start();
+    cluster.kill(1);
+    await cluster.run(4 * ELECTION_MS);
+    await push(NEW, 2, 3);
+    cluster.kill(2);
+    await cluster.restart(1);
+    await cluster.run(4 * ELECTION_MS);
+    expect([agreed.get(1), agreed.get(3)]).toEqual([NEW, NEW]);
+  });
+
   it('is dropped only by a node that reloads its files without a leader, until it has one again', async () => {
     const { cluster, agreed, push } = await start();
     await push(NEW, 1, 2);
