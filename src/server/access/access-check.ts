@@ -1,5 +1,5 @@
 import type { Failure } from '../../replica/failure.ts';
-import { type Command, commandSpecOf } from '../../requests/commands.ts';
+import { type Command, type CommandSpec, commandSpecOf } from '../../requests/commands.ts';
 import type { ClusterAccess } from './cluster-access.ts';
 
 interface CheckedConnection {
@@ -18,7 +18,7 @@ export class AccessCheck {
   isPending = false;
   readonly #connection: CheckedConnection;
   readonly #access: ClusterAccess | null;
-  #isUpToDate = true;
+  #needsCheck = false;
   /** The outcome of the last wait, which the requests that had arrived when it started share. */
   #confirmation: { readonly receivedBytes: number; readonly failure: Failure | null } | null = null;
 
@@ -31,18 +31,21 @@ export class AccessCheck {
   beginPass(): void {
     const access = this.#access;
     if (access === null) return;
-    this.#isUpToDate = access.credentials === null ? !access.refusesData : access.replica?.isConfirmed() === true;
+    this.#needsCheck =
+      access.credentials === null
+        ? access.refusesData || access.refusesFlush || access.refusesAdministration
+        : access.replica?.isConfirmed() !== true;
   }
 
   /** Returns null if the request may be admitted. After `mustWait`, the connection is served again. */
   check(command: Command): Failure | 'mustWait' | null {
-    return this.#isUpToDate ? null : this.#checkOutdated(command);
+    if (!this.#needsCheck) return null;
+    const spec = commandSpecOf(command);
+    if (this.#access?.credentials === null) return isRefusedWithoutLogin(spec, this.#access) ? 'outOfService' : null;
+    return spec.kind === 'local' ? null : this.#awaitConfirmation();
   }
 
-  #checkOutdated(command: Command): Failure | 'mustWait' | null {
-    const { kind, permission } = commandSpecOf(command);
-    if (this.#access?.refusesData) return kind === 'local' && permission === 'none' ? null : 'outOfService';
-    if (kind === 'local') return null;
+  #awaitConfirmation(): Failure | 'mustWait' | null {
     const confirmation = this.#confirmation;
     if (confirmation !== null && this.#connection.requestEndOffset <= confirmation.receivedBytes)
       return confirmation.failure;
@@ -60,4 +63,9 @@ export class AccessCheck {
     this.isPending = true;
     this.#access?.replica?.confirm({ onReadReady: () => finish(null), onReadFailed: finish });
   }
+}
+
+function isRefusedWithoutLogin({ kind, permission }: CommandSpec, access: ClusterAccess): boolean {
+  if (access.refusesData) return kind !== 'local' || permission !== 'none';
+  return (permission === 'flush' && access.refusesFlush) || (permission === 'admin' && access.refusesAdministration);
 }

@@ -31,7 +31,9 @@ export class ClusterAccess implements AccessSource {
   replica: ReplicaAccess | null = null;
   /** Whether the node has no `authFile`, although the majority does not let everyone write everything. */
   refusesData = false;
-  /** The same for full access to the admin port. */
+  /** The same for `flush_all`. */
+  refusesFlush = false;
+  /** The same for `"admin": "full"`. */
   refusesAdministration = false;
   /** For the node's status. Empty if its files match the majority's. */
   warning = '';
@@ -85,11 +87,12 @@ export class ClusterAccess implements AccessSource {
     });
   }
 
-  /** Such a node cannot tell its clients apart, and so serves either all requests or none. */
+  /** Such a node cannot tell its clients apart, and so serves either all keys or none. */
   #limitEveryone(): void {
     const mayEnter = includesRight(this.#agreed, ANONYMOUS_LOGIN);
     const grants = mayEnter ? narrowGrants(ANONYMOUS, ALL_RIGHTS, this.#agreed) : NO_GRANTS;
     this.refusesData = grants !== null && !grants.write.covers(Buffer.alloc(0), 0, 0);
+    this.refusesFlush = grants !== null && !grants.flush;
     this.refusesAdministration = grants !== null && !grants.admin;
     if (this.refusesData || this.refusesAdministration) for (const listener of [...this.#listeners]) listener();
   }
