@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { connect } from '../../src/client/main.ts';
 import { builtRelease } from '../support/build-commit.ts';
 import { newClient } from '../support/client-port.ts';
-import { type Cluster, startCluster, until } from '../support/cluster.ts';
+import { type Cluster, startCluster } from '../support/cluster.ts';
 import { LAST_RELEASE } from '../support/releases.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
 
@@ -45,8 +45,7 @@ it.each([
   const restartAll = async () => {
     addAuthFile(cluster);
     for (const id of IDS) {
-      const isHealthy = async () => (await cluster.command('status', '--strict')).code === 0 || undefined;
-      await until('raftkv status --strict to succeed', isHealthy);
+      expect(await cluster.command('status', '--wait')).toMatchObject({ code: 0 });
       await cluster.kill(id, 'SIGTERM');
       await cluster.start(id);
       await cluster.serving(id);

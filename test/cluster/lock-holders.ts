@@ -22,8 +22,12 @@ const HOLD_MS = 10;
 /** Longer than a busy machine takes to restart a node. */
 const TIMEOUT_SECONDS = 60;
 
-export async function startLockHolders(cluster: Cluster, libraries: readonly (typeof raftkv)[]): Promise<LockHolders> {
-  const options = { nodes: cluster.addresses, timeoutMs: TIMEOUT_SECONDS * 1000 };
+export async function startLockHolders(
+  cluster: Cluster,
+  libraries: readonly (typeof raftkv)[],
+  login: Pick<raftkv.ConnectOptions, 'user' | 'password'> = {},
+): Promise<LockHolders> {
+  const options = { nodes: cluster.addresses, timeoutMs: TIMEOUT_SECONDS * 1000, ...login };
   const clients = libraries.flatMap((library) =>
     Array.from({ length: CLIENTS_PER_LIBRARY }, () => ({ library, store: library.connect(options), turns: 0 })),
   );

@@ -37,6 +37,8 @@ export interface ClusterOptions {
   readonly relaysClients?: boolean;
   /** Enables TLS on every port, and a password. */
   readonly secure?: boolean;
+  /** How long the certificates are valid. By default they expire tomorrow, which is a health problem. */
+  readonly certificateDays?: number;
   /** Makes each node serve HTTP, and allow cross-origin requests from these origins. */
   readonly httpOrigins?: readonly string[];
   /** Selects nodes that run inside the test process, which is cheaper; see `node-in-process.ts` for the limitations. */
@@ -211,7 +213,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     return { ...address, peerListenHost: LISTEN_HOST, ...(options.relaysClients && { clientListenHost: LISTEN_HOST }) };
   });
   const nodes = allNodes.slice(0, count);
-  const security = secure ? await secureCluster(folder, CLUSTER_NAME, nodes) : null;
+  const security = secure ? await secureCluster(folder, CLUSTER_NAME, nodes, options.certificateDays) : null;
   const processes = new Map<number, NodeProcess>();
   const dialerOf = (socket: Socket) => findDialer(socket, [...processes.values()])?.id;
   const network = partitionable ? await openPartitionableNetwork(allNodes, secure ? dialerOf : null) : null;
