@@ -15,7 +15,7 @@ import type { Client, Copy, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
-import { clientPrefixOf, closeSignalOf, extendItem, listEntries, listKeys } from '../client/wrappers.ts';
+import { clientPrefixOf, closeSignalOf, extendItem, listEntries, listFlags, listKeys } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -26,7 +26,8 @@ export interface KeyspaceOptions {
 export type Write = { readonly value: string | null; readonly options: WriteOptions };
 
 type NamedItem = { readonly name: string; readonly item: Item };
-export type ItemFilter = (name: string, item: Item) => boolean;
+/** Can count on `value` only if the name is overlong, and on `flags` only if it is not. */
+export type ItemFilter = (name: string, item: Pick<Item, 'flags'> & Partial<Item>) => boolean;
 
 /** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
 export interface Keyspace {
@@ -47,7 +48,7 @@ export interface Keyspace {
   entries(namePrefix: string, filter?: ItemFilter): AsyncGenerator<NamedItem>;
   /** Lists names without transferring values, except for names that are too long for a key. */
   names(namePrefix: string): Promise<string[]>;
-  /** Deletes the items whose names start with `namePrefix` and pass `filter`. With one, it reads every value. */
+  /** Deletes the items whose names start with `namePrefix` and pass `filter`. Reads only the values of overlong names. */
   clear(namePrefix: string, filter?: ItemFilter): Promise<void>;
   /** Reports the changes made after the returned promise resolves, until `signal` is aborted. */
   follow(onChange: (name: string, isRemoved: boolean) => void, signal: AbortSignal): Promise<void>;
@@ -59,6 +60,8 @@ export const KEYSPACE_RULES: OptionRules<KeyspaceOptions> = { prefix: TEXT_RULE 
 const TRUNCATED_KEY_BYTES_MAX = 200;
 /** Bounds the number of deletes that a filtered `clear` has in flight. */
 const DELETE_BATCH_KEYS = 1_000;
+/** Bounds the number of values that it holds in memory to decide on overlong names. */
+const READ_BATCH_KEYS = 100;
 
 /**
  * @param section inserted after `prefix` in every key, without escaping
@@ -73,6 +76,22 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       const name = nameInKey(key) ?? (await client.getItem(key).then((item) => item && decode(key, item)[0]));
       if (name?.startsWith(namePrefix)) yield { key, name };
     }
+  }
+
+  async function* selectKeys(head: string, isSelected: ItemFilter): AsyncGenerator<string> {
+    const overlong: string[] = [];
+    const selectOverlong = async () => {
+      const keys = overlong.splice(0);
+      const items = await Promise.all(keys.map((key) => client.getItem(key)));
+      return keys.filter((key, index) => items[index] && isSelected(...decode(key, items[index])));
+    };
+    for await (const [key, flags] of listFlags(client, head)) {
+      const name = nameInKey(key);
+      if (name === null) overlong.push(key);
+      else if (isSelected(name, { flags })) yield key;
+      if (overlong.length === READ_BATCH_KEYS) yield* await selectOverlong();
+    }
+    yield* await selectOverlong();
   }
 
   async function* entries(namePrefix: string, filter?: ItemFilter) {
@@ -122,11 +141,11 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       const { head, isTruncated } = keyPrefixOf(namePrefix);
       // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
       if (filter === undefined && !isTruncated && !head.endsWith('*')) return void (await client.deleteAll(head));
+      const isSelected: ItemFilter = (name, item) => name.startsWith(namePrefix) && (filter?.(name, item) ?? true);
       await runMultiStep(async (track) => {
         const batch: string[] = [];
         const flush = () => Promise.all(batch.splice(0).map((key) => track(client.delete(key))));
-        for await (const { key } of filter ? entries(namePrefix, filter) : keysAndNames(namePrefix))
-          if (batch.push(key) === DELETE_BATCH_KEYS) await flush();
+        for await (const key of selectKeys(head, isSelected)) if (batch.push(key) === DELETE_BATCH_KEYS) await flush();
         await flush();
       });
     },

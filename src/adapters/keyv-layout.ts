@@ -9,7 +9,7 @@
 import type { Client, WriteOptions } from '../client/main.ts';
 import { allWrites, runMultiStep } from '../client/multi-step.ts';
 import { openKeyspace, toName } from './keyspace.ts';
-import { type KeyvItems, openKeyvItems } from './keyv-items.ts';
+import { KEYV_6_SEPARATOR, type KeyvItems, openKeyvItems } from './keyv-items.ts';
 
 export interface NamespaceLayout {
   get(key: string): Promise<string | undefined>;
@@ -29,7 +29,9 @@ export interface LayoutOptions {
 
 /** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
 const STORE_MANAGED = '%/';
-const KEYV_6_SEPARATOR = '::';
+
+/** A separator at the start follows no namespace. */
+const hasSeparator = (name: string, separator: string) => name.includes(separator, 1);
 
 /** Keeps all items in the namespace that `namePrefix` names, under the names that Keyv 6 would give them. */
 export function fixedLayout(items: KeyvItems, namePrefix: string): NamespaceLayout {
@@ -37,7 +39,7 @@ export function fixedLayout(items: KeyvItems, namePrefix: string): NamespaceLayo
   const prefixLength = namePrefix.length;
   return {
     get: async (key) => (await items.get(namePrefix + toName(key)))?.value,
-    set: async (key, value, options) => items.set(namePrefix + toName(key), { value, prefixLength }, options),
+    set: async (key, value, options) => items.set(namePrefix + toName(key), { value, owner: prefixLength }, options),
     delete: async (key) => items.delete(namePrefix + toName(key)),
     async *entries() {
       for await (const [name, value] of owned.entries()) yield [name.slice(prefixLength), value];
@@ -50,21 +52,21 @@ export function fixedLayout(items: KeyvItems, namePrefix: string): NamespaceLayo
  * Stores keys as Keyv passes them, unless Keyv has a namespace and did not add it. Version 0.2.0 stored those keys
  * without the namespace. Such an item stays readable until its key is written or deleted; `clear` leaves it, because it
  * may belong to any namespace.
- * @param namespace the one that Keyv 5 has assigned, which may be empty. Keyv 6 assigns none
+ * @param namespace the one that Keyv 5 has assigned, or empty if the Keyv is known to have none. Keyv 6 assigns none
  * @throws RaftkvError REQUEST_INVALID
  */
 export function layoutFromKeyv(client: Client, options: LayoutOptions, namespace?: string): NamespaceLayout {
   const { prefix, separator, noNamespaceAffectsAll } = options;
   const items = openKeyvItems(openKeyspace(client, prefix));
   const namePrefix = namespace ? `${namespace}:` : '';
-  // For items without a recorded owner, the same rule as in Keyv's Redis store.
-  const unnamed = noNamespaceAffectsAll ? items.all : items.ownedBy('', (name) => !name.includes(separator));
+  // For items without a recorded owner, the rule of Keyv's Redis store.
+  const unnamed = noNamespaceAffectsAll ? items.all : items.ownedBy('', (name) => !hasSeparator(name, separator));
   const owned = namespace ? items.ownedBy(namePrefix) : unnamed;
   const plain: NamespaceLayout = {
     get: async (key) => (await items.get(key))?.value,
     async set(key, value, options) {
-      const isOwnerUnknown = namespace === undefined && toName(key).includes(KEYV_6_SEPARATOR);
-      return items.set(key, { value, prefixLength: isOwnerUnknown ? null : namePrefix.length }, options);
+      const mayHaveNamespace = namespace === undefined && hasSeparator(toName(key), KEYV_6_SEPARATOR);
+      return items.set(key, { value, owner: mayHaveNamespace ? 'keyv6' : namePrefix.length }, options);
     },
     delete: items.delete,
     // Keyv 6 clears a namespace with `entries` and `delete`.
@@ -77,7 +79,7 @@ export function layoutFromKeyv(client: Client, options: LayoutOptions, namespace
   const hasNamespace = (key: string) => toName(key).startsWith(namePrefix);
   /** The keys whose old items are being removed, which later reads must not see. */
   const replacing = new Set<string>();
-  const getOld = (key: string) => items.get(key).then((old) => (old?.prefixLength === null ? old.value : undefined));
+  const getOld = (key: string) => items.get(key).then((old) => (old?.owner === null ? old.value : undefined));
   /** The old item would reappear when the new one expires or is deleted. */
   const replaceOld = (key: string, write: Promise<unknown>) => {
     replacing.add(key);

@@ -14,7 +14,7 @@ import { openKeyvItems } from './keyv-items.ts';
 import { fixedLayout, layoutFromKeyv, type NamespaceLayout } from './keyv-layout.ts';
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
-  /** For Keyv 6: the namespace, which that version does not tell its store. Keys stay the same. */
+  /** For Keyv 6: the namespace, which that version does not tell its store, or `''` for none. Keys stay the same. */
   readonly namespace?: string | undefined;
   /** Separates the namespace from the key, wherever the store adds or recognizes a namespace. Default: `::`. */
   readonly keyPrefixSeparator?: string | undefined;
@@ -65,11 +65,11 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   const { prefix = 'keyv:', namespace, keyPrefixSeparator: separator = '::' } = options;
   const { noNamespaceAffectsAll = false, throwOnErrors = true } = options;
   const layoutOptions = { prefix, separator, noNamespaceAffectsAll };
-  /** The store's namespace, which is empty for a Keyv 5 without one, and undefined until it is known. */
-  let owner = namespace || undefined;
+  /** The store's namespace, which is empty for a Keyv without one, and undefined until it is known. */
+  let owner = namespace;
   let layout: NamespaceLayout = namespace
     ? fixedLayout(openKeyvItems(openKeyspace(client, prefix)), namespace + separator)
-    : layoutFromKeyv(client, layoutOptions);
+    : layoutFromKeyv(client, layoutOptions, namespace);
   const events = new EventEmitter().setMaxListeners(0);
   const report = (error: unknown) => {
     try {
@@ -128,7 +128,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     async deleteMany(keys) {
       const results = await writeEach(keys, layout.delete);
       // Keyv 5, which always assigns `namespace`, expects one result. Keyv 6 expects one per key.
-      return !namespace && owner !== undefined ? results.includes(true) : (results as unknown as boolean);
+      return namespace === undefined && owner !== undefined ? results.includes(true) : (results as unknown as boolean);
     },
     clear: () => orFallback(layout.clear(), undefined),
     async *iterator<Value>(wanted?: string) {
@@ -137,7 +137,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
   };
   // Keyv 6 leaves the namespace to a store that has `setMany`, and then passes the keys that Keyv 5 does with
   // `useKeyPrefix: false`. Their layouts differ, so this cannot be the default.
-  if (namespace) Object.assign(store, { setMany: async (entries: Entry[]) => writeEach(entries, set) });
+  if (namespace !== undefined) Object.assign(store, { setMany: async (entries: Entry[]) => writeEach(entries, set) });
   // Keyv 5 assigns its namespace, and passes none with its calls.
   return Object.defineProperty(checkMethods('keyvStore', SIGNATURES, store), 'namespace', {
     get: () => owner || undefined,

@@ -40,6 +40,7 @@ export const LIST_LAST_LINE_PATTERN = /^EN/;
 /** The flags that request the value, the client flags and the TTL, and base64 keys. */
 const FLAGS_WITH_VALUES = 'v f t b';
 const FLAGS_KEYS_ONLY = 'b';
+const FLAGS_WITH_CLIENT_FLAGS = 'f b';
 
 export const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = {
   allowEmptyPrefix: BOOLEAN_RULE,
@@ -99,6 +100,11 @@ export class Listings {
     checkOptions(options, ITERATE_OPTION_RULES);
     for await (const page of this.#fetchPages(prefix, () => FLAGS_KEYS_ONLY, options.after, run))
       for (const [key] of this.#decode(page)) yield key;
+  }
+
+  async *flags(prefix: string, run: RunRequest): AsyncGenerator<[key: string, flags: number]> {
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_CLIENT_FLAGS, undefined, run))
+      for (const [key, { flags }] of this.#decode(page)) yield [key, flags];
   }
 
   /** Returns how many items were deleted. */

@@ -15,7 +15,7 @@ import type { TurnRequest } from './nodes/shared-connection.ts';
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
-const INTERNALS = Symbol.for('raftkv.ClientInternals.5');
+const INTERNALS = Symbol.for('raftkv.ClientInternals.6');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
@@ -60,7 +60,7 @@ export interface NewItem {
   readonly onSent?: () => void;
 }
 
-/** What locks, holds and counters need beyond the public methods. */
+/** What locks, holds, counters and adapters need beyond the public methods. */
 interface ClientInternals {
   /** These wait for none of the application's calls. See `upkeep-sender.ts`. */
   readonly upkeep: Pick<RaftkvClient, 'getItem' | 'getMany'>;
@@ -78,6 +78,8 @@ interface ClientInternals {
   /** Reads a counter, and increments it unless `validate` throws. It takes its place among the key's calls at once. */
   incrIfValid(key: string, by: bigint, validate: (text: string | null) => void, options?: CallOptions): Promise<bigint>;
   countWaiters(key: string): Promise<number>;
+  /** Like `keys`, with the flags of each item. */
+  listFlags(prefix: string): AsyncGenerator<[key: string, flags: number]>;
   emitError(error: RaftkvError): void;
   findOutage(): Failure | null;
 }
@@ -175,6 +177,13 @@ export async function* listEntries(client: Client, keyPrefix: string): AsyncGene
 export async function* listKeys(client: Client, keyPrefix: string): AsyncGenerator<string> {
   if (isOriginal(client)) yield* client.keys(keyPrefix);
   else for await (const [key] of listEntries(client, keyPrefix)) yield key;
+}
+
+/** Transfers the values only through a wrapper. */
+export async function* listFlags(client: Client, keyPrefix: string): AsyncGenerator<[key: string, flags: number]> {
+  const internals = internalsOf(client);
+  if (internals !== undefined) yield* internals.listFlags(keyPrefix);
+  else for await (const [key, { flags }] of listEntries(client, keyPrefix)) yield [key, flags];
 }
 
 /** See `ClientInternals.incrIfValid`. Through a wrapper, later calls can overtake the increment. */

@@ -1,3 +1,4 @@
+import { Socket } from 'node:net';
 import { Keyv } from 'keyv';
 import { describe, expect, it, vi } from 'vitest';
 import { type KeyvStoreOptions, keyvStore } from '../../src/adapters/keyv.ts';
@@ -239,4 +240,16 @@ it.each(['{"value":1}', 'not JSON}\t', '{}\t', '7'])('returns %j unchanged under
   expect(await users.store.get(key)).toBe(value);
   await users.clear();
   expect(await users.store.get(key)).toBeUndefined();
+});
+
+it('clears without transferring the values', async () => {
+  const { client, users } = await newNamespaces();
+  const value = 'x'.repeat(100_000);
+  await users.set('1', value);
+  const written = vi.spyOn(Socket.prototype, 'write');
+  await users.clear();
+  const bytes = written.mock.calls.reduce((sum, [chunk]) => sum + chunk.length, 0);
+  expect(bytes).toBeGreaterThan(0);
+  expect(bytes).toBeLessThan(value.length);
+  expect(await client.list('')).toEqual(new Map());
 });

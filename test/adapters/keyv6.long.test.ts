@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { KeyvStoreAdapter } from 'keyv';
+import { Keyv as Keyv5, type KeyvStoreAdapter } from 'keyv';
 import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import { keyvStore } from '../../src/adapters/keyv.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
@@ -124,6 +124,40 @@ it('clears only its own items beside a nested namespace, if the stores have the 
   await Promise.all([open('users').set('carts::1', 'Ada'), open('users::carts').set('2', 'tea')]);
   await open('users').clear();
   expect(await keysOf(client)).toEqual(['keyv:users::carts::2']);
+});
+
+it.for([1, 300])('keeps its items when a Keyv 5 is cleared, with keys of %i characters', async (length) => {
+  const client = await newLibraryClient();
+  const key = '1'.repeat(length);
+  for (const namespace of ['users', 'users:carts']) {
+    const keyv = new Keyv({ store: keyvStore(client), namespace });
+    await keyv.set(key, 'tea');
+    await new Keyv5({ store: keyvStore(client), namespace: 'users' }).clear();
+    expect(await entriesOf(keyv)).toEqual({ [key]: 'tea' });
+    await keyv.clear();
+    expect(await keysOf(client)).toEqual([]);
+  }
+});
+
+it.for([
+  { key: '::1', namespace: undefined },
+  { key: '::1', namespace: '' },
+  { key: 'fe80::1', namespace: '' },
+])('lists and clears $key without a namespace, if that of the store is $namespace', async ({ key, namespace }) => {
+  const client = await newLibraryClient();
+  const cache = new Keyv({ store: keyvStore(client, { namespace }) });
+  await new Keyv({ store: keyvStore(client), namespace: 'users' }).set('1', 'Ada');
+  await cache.set(key, 'x');
+  await new Keyv({ store: keyvStore(client), namespace: 'fe80' }).clear();
+  expect(await entriesOf(cache)).toEqual({ [key]: 'x' });
+  expect(await cache.deleteMany(['missing'])).toEqual([false]);
+  await cache.clear();
+  expect(await keysOf(client)).toEqual(['keyv:users::1']);
+});
+
+it('rejects a namespace if its store was told that there is none', async () => {
+  const store = keyvStore(await newLibraryClient(), { namespace: '' });
+  expect(() => new Keyv({ store, namespace: 'users' })).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
 });
 
 it.for(USERS)('lists and clears the same items wherever the namespace is set, here on $place', async ({ open }) => {
