@@ -84,3 +84,20 @@ export function isSameCookie(a: CookieSettings, b: CookieSettings): boolean {
   const isSame = (name: string) => isDeepStrictEqual(a.attributes[name], b.attributes[name]);
   return isSameMaxAge(a, b) && Object.keys(a.attributes).every(isSame) && Object.keys(b.attributes).every(isSame);
 }
+
+const FASTIFY_END = Symbol('raftkv.SessionEndMs');
+
+/**
+ * Lets a Fastify request carry the time at which its session ends, which its cookie may not say. Fastify copies the
+ * loaded data, and keeps the symbols of the cookie in its cookie options, which are never stored.
+ */
+export function markFastifyEnd(loaded: SessionData, endMs: number): void {
+  Object.assign(loaded.cookie ?? {}, { [FASTIFY_END]: endMs });
+}
+
+/** A session that the request has created, or that another framework has stored, has only the date of its cookie. */
+export function fastifyEndMsOf(live: SessionData): number {
+  const marks = Object.getOwnPropertySymbols(live).map((symbol) => Reflect.get(live, symbol)?.[FASTIFY_END]);
+  const { originalExpires, expires } = Object(live.cookie);
+  return Number(marks.find((mark) => mark !== undefined) ?? originalExpires ?? expires ?? Number.POSITIVE_INFINITY);
+}

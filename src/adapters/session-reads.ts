@@ -19,23 +19,16 @@ const READS_MAX = 4096;
 /** Bounds the memory to 32 MiB. A typical session has under a kilobyte. */
 const VALUE_BYTES_MAX = 8192;
 
-/** Keeps the entries of the sessions that were used last. */
-export class RecentSessions<Value> extends Map<string, Value> {
-  override set(id: string, value: Value): this {
-    this.delete(id);
-    if (this.size === READS_MAX) this.delete(this.keys().next().value ?? id);
-    return super.set(id, value);
-  }
-}
-
 /**
  * The latest read of each session, unless this process has written the session since. `@fastify/session` copies the
  * data that it loads, so only the id connects its save to its read.
  */
-export class LatestReads extends RecentSessions<SessionRead> {
+export class LatestReads extends Map<string, SessionRead> {
   /** Remembers the read before it is sent, so that a write that overlaps it can discard it. */
   async read(id: string, load: () => Promise<Item | null>): Promise<SessionRead> {
     const read: SessionRead = { id, startedAtMs: Date.now(), item: null };
+    this.delete(id);
+    if (this.size === READS_MAX) this.delete(this.keys().next().value ?? id);
     this.set(id, read);
     read.item = await load();
     if (read.item === null || read.item.value.length > VALUE_BYTES_MAX) this.delete(id);

@@ -6,7 +6,7 @@
  * value is rewritten if the request changed the cookie itself, which express-session does not count as a change.
  *
  * A save never recreates a missing session, because a logout may have removed it. To outlast a slow request, a session
- * that is near its end is therefore also renewed when the request starts.
+ * that is near its end is therefore also renewed while the request is open.
  */
 import { isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
@@ -18,9 +18,11 @@ import {
   type CookieSettings,
   cookieMsLeft,
   cookieSettingsOf,
+  fastifyEndMsOf,
   hasWholeLifetime,
   isSameCookie,
   isSameMaxAge,
+  markFastifyEnd,
   parsePadded,
   RENEWAL_MARGIN_MS,
   refreshCookieExpiry,
@@ -28,7 +30,7 @@ import {
   withRenewedCookie,
 } from './session-cookie.ts';
 import { createSessionQueue, type Stored } from './session-queue.ts';
-import { itemAsOfNow, LatestReads, RecentSessions, type SessionRead } from './session-reads.ts';
+import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
   /**
@@ -57,6 +59,8 @@ export interface SessionStoreOptions extends KeyspaceOptions {
 }
 
 const DAY_SECONDS = 24 * 3600;
+/** Lets a request end, or opt out by unsetting `req.session`, before its session is renewed for it. */
+const RENEWAL_DELAY_MS_MAX = 1_000;
 const DELETION: Write = { value: null, options: {} };
 
 /** `endMs` is when the session ends, unless it is renewed. */
@@ -79,8 +83,6 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const origins = new WeakMap<object, Origin>();
   /** What a request has last stored of its own session. */
   const lastSaves = new WeakMap<object, Pick<DatedRead, 'id' | 'endMs'>>();
-  /** When the sessions that Fastify has loaded end. */
-  const fastifyEndsMs = new RecentSessions<number>();
   const latestReads = new LatestReads();
   const queue = createSessionQueue(items, latestReads, internalsOf(client) !== undefined);
 
@@ -141,12 +143,32 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const renewalOf = (data: SessionData, ms: number) =>
     ttlOptions(expiresWithCookie && cookieMsLeft(data) !== null ? ms + RENEWAL_MARGIN_MS : ms);
 
-  /** Leaves a request at least half of its session's lifetime. A failure is left to its save to report. */
-  async function renewForRequest(data: SessionData, read: DatedRead): Promise<void> {
-    if (disableTouch || disableTTL || read.item === null) return;
-    const [startMs, ms] = [Date.now(), lifetimeMs(withRenewedCookie(data))];
-    if (read.endMs - startMs >= ms / 2) return;
-    if (await items.renew(read.id, read.item, renewalOf(data, ms))) read.endMs = startMs + ms;
+  /**
+   * Returns the renewal that leaves a request at least half of its session's lifetime, or null if it needs none. A
+   * failure is left to the request's save to report.
+   */
+  function planRenewal(data: SessionData, read: DatedRead): (() => Promise<void>) | null {
+    const { id, item } = read;
+    if (disableTouch || disableTTL || item === null) return null;
+    const ms = lifetimeMs(withRenewedCookie(data));
+    if (read.endMs - Date.now() >= ms / 2) return null;
+    const renewal = renewalOf(data, ms);
+    return async () => {
+      const startMs = Date.now();
+      if (await items.renew(id, item, renewal).catch(() => false)) read.endMs = startMs + ms;
+    };
+  }
+
+  async function renewForExpress(data: SessionData, read: DatedRead): Promise<void> {
+    const renewal = planRenewal(data, read);
+    if (renewal === null) return;
+    const request: { session?: unknown; res?: { writableEnded?: boolean } } = Reflect.get(data, 'req');
+    const renewIfInUse = () => request.session && !request.res?.writableEnded && renewal();
+    setTimeout(renewIfInUse, Math.max(0, Math.min(RENEWAL_DELAY_MS_MAX, (read.endMs - Date.now()) / 2))).unref();
+  }
+
+  async function renewForFastify(data: SessionData, read: DatedRead): Promise<void> {
+    await planRenewal(data, read)?.();
   }
 
   /**
@@ -190,7 +212,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     track<Data extends SessionData>(data: Data, plain: SessionData, isReload: boolean): Data {
       const read = origins.get(plain)?.read;
       if (read !== undefined) latestReads.delete(read.id);
-      if (read !== undefined && !isReload && !isFromLoad(data)) renewForRequest(data, read).catch(() => {});
+      if (read !== undefined && !isReload && !isFromLoad(data)) renewForExpress(data, read).catch(() => {});
       return track(data, read);
     },
     destroy: async (id: string) => void (await queue.save(id, DELETION)),
@@ -203,8 +225,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const dated = Object.assign(read, { endMs: endMsOf(data, read.item) });
       // Fastify makes no other call at the start of a request.
       if (generationOf(data) !== undefined) {
-        await renewForRequest(data, dated).catch(() => {});
-        fastifyEndsMs.set(id, dated.endMs);
+        await renewForFastify(data, dated).catch(() => {});
+        markFastifyEnd(data, dated.endMs);
       }
       return track(data, dated);
     },
@@ -231,7 +253,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const write = writeOf(data, ms);
       await queue.save(id, async (stored) => {
         // Fastify ignores `ENOENT`, which is right only after a logout, or if the request has changed nothing.
-        if (!stored && Reflect.get(data, 'isModified')?.call(data)) checkNotExpired(fastifyEndsMs.get(id) ?? 0);
+        if (!stored && Reflect.get(data, 'isModified')?.call(data)) checkNotExpired(fastifyEndMsOf(data));
         if (!stored || (generationOf(await parse(stored)) ?? id) !== generation) throw sessionGoneError();
         const read = latestReads.get(id);
         const item = touchAfter > 0 && read?.item === stored && itemAsOfNow(read);

@@ -88,7 +88,7 @@ async function logIn(framework: Framework, { maxAge, isWrapped, ...options }: Se
     // The node learns the time from a write.
     await client.touch('tick');
   };
-  return { store, start, advance, request: (handler: Handler) => start(handler).then(text) };
+  return { client, store, start, advance, request: (handler: Handler) => start(handler).then(text) };
 }
 
 const save = (session: Session) => promisify(session.save).call(session);
@@ -108,15 +108,30 @@ export function describeSessionRules(framework: Framework): void {
     'a slow request with %o',
     (setup) => {
       it('keeps its change although it outlasts the time that the session had left', async () => {
-        const { advance, request } = await logIn(framework, setup);
+        const { client, advance, request } = await logIn(framework, setup);
+        const isRenewed = async () => Number([...(await client.list('session:')).values()][0]?.ttlSeconds) >= 60;
         await advance(50_000);
         await request(async (session) => {
-          // Waits for the writes that the request has started.
-          await advance(0);
+          await vi.waitUntil(isRenewed, { timeout: 60_000 });
           await advance(20_000);
           session.user = 'grace';
         });
         expect(await request(view)).toBe('grace');
+      });
+
+      it('recognizes a logout, however many other sessions are loaded meanwhile', async () => {
+        const { client, store, request } = await logIn(framework, setup);
+        let code: unknown;
+        await request(async (session) => {
+          const [item = null] = (await client.list('session:')).values();
+          await store.clear();
+          const getItem = vi.spyOn(client, 'getItem').mockResolvedValue(item);
+          for (let other = 0; other < 5000; other++) await store.get(`${other}`);
+          getItem.mockRestore();
+          session.user = 'grace';
+          code = await save(session).catch((error) => error.code);
+        });
+        expect(code).toBe(framework.codeAfterLogout);
       });
 
       it.each(['has expired', 'was destroyed'])('does not save a session that %s', async (event) => {

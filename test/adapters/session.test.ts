@@ -114,6 +114,10 @@ async function newApp(maxAge = MINUTE_MS, storeOptions: SessionStoreOptions = {}
     request.session.cookie.maxAge = Number(request.params.ms);
     response.end();
   });
+  app.get('/poll', (request, response) => {
+    Object.assign(request, { session: null });
+    response.end();
+  });
   app.get('/logout', (request, response) => request.session.destroy(() => response.end()));
   app.get('/regenerate', (request, response) =>
     request.session.regenerate(() => {
@@ -171,8 +175,7 @@ describe.each([{}, { touchAfter: 10 }])('a slow request that changes a session, 
     const { advance, ttlOf, errors, request, startSlowRequest } = await newApp(30 * MINUTE_MS, options);
     advance(25 * MINUTE_MS);
     const finishSlowRequest = await startSlowRequest('user=grace');
-    // Waits for the writes that the request has started.
-    await ttlOf('id');
+    await vi.waitUntil(async () => Number(await ttlOf('id')) >= 30 * 60, { timeout: 60_000 });
     advance(10 * MINUTE_MS);
     await finishSlowRequest();
     expect({ user: await request(), errors }).toEqual({ user: 'grace', errors: [] });
@@ -278,33 +281,50 @@ it('stores a new session that is first saved after its lifetime, and fails a lat
   await expect(store.set('id', created)).rejects.toMatchObject(EXPIRED);
 });
 
-describe('the start of a request', () => {
+describe('the renewal during a request', () => {
+  /** Starts a request `idleMs` into a session of a minute, lets `handle` act, and returns the TTL a second later. */
+  async function ttlAfter(idleMs: number, options: SessionStoreOptions, handle = (_request: object) => {}) {
+    const { store, advance, ttlOf } = await newClockedStore(options);
+    await store.set('id', dataOf(MINUTE_MS));
+    advance(idleMs);
+    const request = { sessionID: 'id', headers: {}, res: { writableEnded: false } } as unknown as express.Request;
+    const data = (await store.get('id')) as SessionData;
+    const timers = vi.spyOn(globalThis, 'setTimeout');
+    store.createSession(request, data);
+    const callbacks = timers.mock.calls.map(([callback]) => callback);
+    for (const { value } of timers.mock.results) clearTimeout(value);
+    timers.mockRestore();
+    handle(request);
+    for (const callback of callbacks) callback();
+    return ttlOf('id');
+  }
+
   it.each([
     { options: {}, idleMs: 29_000, ttl: 31 },
     { options: {}, idleMs: 31_000, ttl: 61 },
     { options: { ttl: () => 100 }, idleMs: 51_000, ttl: 100 },
     { options: { disableTouch: true }, idleMs: 31_000, ttl: 29 },
   ])('leaves a TTL of $ttl after $idleMs ms with $options', async ({ options, idleMs, ttl }) => {
-    const { advance, ttlOf, startSlowRequest } = await newApp(MINUTE_MS, options);
-    advance(idleMs);
-    const finishSlowRequest = await startSlowRequest();
-    expect(await ttlOf('id')).toBe(ttl);
-    await finishSlowRequest();
+    expect(await ttlAfter(idleMs, options)).toBe(ttl);
   });
 
-  it.each([
-    { idleMs: 29_000, writes: 1 },
-    { idleMs: 31_000, writes: 2 },
-  ])('makes a page view cost one read and $writes writes after $idleMs ms', async ({ idleMs, writes }) => {
-    const { replica, advance, request } = await newApp();
-    advance(idleMs);
-    [replica.reads, replica.proposals] = [0, []];
-    await request();
-    const sent = replica.proposals.filter((write) => !/session$/i.test(write));
-    expect({ reads: replica.reads, writes: sent.length }).toEqual({ reads: 1, writes });
+  it.each([{ session: null }, { res: { writableEnded: true } }])(
+    'is skipped once the request has %j',
+    async (state) => {
+      expect(await ttlAfter(31_000, {}, (request) => void Object.assign(request, state))).toBe(29);
+    },
+  );
+
+  it('lets the idle timeout run while a page polls a route that unsets the session', async () => {
+    const { advance, request } = await newApp();
+    for (let poll = 0; poll < 4; poll++) {
+      advance(16_000);
+      await request('/poll');
+    }
+    expect(await request()).toBe('nobody');
   });
 
-  it('is not implied by get, load or reload, so polling a session does not keep it alive', async () => {
+  it('is not made for get, load or reload, so polling a session does not keep it alive', async () => {
     const { store, advance, ttlOf } = await newClockedStore();
     await store.set('id', dataOf(MINUTE_MS));
     const request = { sessionID: 'id', sessionStore: store, headers: {} } as unknown as express.Request;
