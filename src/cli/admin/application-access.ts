@@ -124,14 +124,21 @@ async function completeLogin(user: string | undefined, urlPassword: string | und
   const file = readPathVariable('RAFTKV_AUTH_FILE');
   const login = file === undefined ? null : await loadLogin(file, { keepsUser: true });
   if (password === undefined && (user === undefined || user === login?.user)) return login;
-  throw incompleteLoginError(user);
+  throw incompleteLoginError(user, login?.user);
 }
 
 function readPasswordVariable(): string | undefined {
   return process.env['RAFTKV_PASSWORD']?.replace(/[\r\n]+$/, '') || undefined;
 }
 
-export function incompleteLoginError(user: string | undefined): RaftkvError {
+/** @param fileUser the first user of the auth file, if there is one */
+export function incompleteLoginError(user: string | undefined, fileUser: string | undefined): RaftkvError {
+  if (user !== undefined && fileUser !== undefined)
+    return new RaftkvError(
+      'CONFIG_INVALID',
+      `the URL names user ${user} without a password, but the auth file's first user is ${fileUser}`,
+      `A command uses only the first user of an auth file. Set RAFTKV_PASSWORD, or point RAFTKV_AUTH_FILE at a file that starts with ${user}:password.`,
+    );
   return new RaftkvError(
     'CONFIG_INVALID',
     user === undefined ? 'RAFTKV_PASSWORD is set, but the URL has no user' : "there is no password for the URL's user",

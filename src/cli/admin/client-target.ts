@@ -82,8 +82,10 @@ async function loadConfiguredTarget(options: TargetOptions, source: ApplicationS
   if (source !== null && login?.password !== undefined)
     return { config: null, cluster, nodes: await loadApplicationNodesOf(config, source), environment };
   const nodes = await loadNodeAccess(config);
-  const isNamedUser = (node: ServerAccess) => node.login instanceof LoginSource && node.login.user === login?.user;
-  if (login !== null && !nodes.every(isNamedUser)) throw incompleteLoginError(login.user);
+  for (const node of nodes) {
+    const fileUser = node.login instanceof LoginSource ? node.login.user : undefined;
+    if (login !== null && fileUser !== login.user) throw incompleteLoginError(login.user, fileUser);
+  }
   return { config, cluster, nodes, environment };
 }
 

@@ -25,7 +25,7 @@ export function addInitCommand(program: Command): void {
     .option('--hosts <names>', 'comma-separated hosts, with one node on each; can be repeated', parseHosts)
     .option(
       '--cluster <name>',
-      'name of the cluster, which all of its nodes must share (default: demo- and a random suffix, or one derived from --hosts)',
+      'name of the cluster, which all of its nodes must share (default: demo- and a suffix that is random or derived from --hosts; with --production, production)',
     )
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients and the data page (default: only on loopback)')

@@ -245,3 +245,18 @@ it('refuses a URL whose cluster is not the one in RAFTKV_CLUSTER', async () => {
     stderr: expect.stringContaining('in cluster live, but RAFTKV_CLUSTER is staging'),
   });
 });
+
+it.each([{}, { file: { cluster: 'live' } }] as const)(
+  "says that the auth file starts with another user than the URL's, with %j",
+  async (combination) => {
+    enter(combination);
+    writeFileSync(join(root, 'users'), 'ops:ops-secret\nshop:shop-secret\n', { mode: 0o600 });
+    vi.stubEnv('RAFTKV_AUTH_FILE', join(root, 'users'));
+    vi.stubEnv('RAFTKV_URL', `raftkv://shop@127.0.0.1:${ports.live}`);
+    const invocation = { config: undefined, hasConfigOption: false };
+    await expect(loadClientTarget({ config: 'cluster.json', invocation })).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
+      message: "the URL names user shop without a password, but the auth file's first user is ops",
+    });
+  },
+);
