@@ -73,7 +73,8 @@ export type ErrorReason =
   | 'TOO_LARGE'
   | 'NOT_A_NUMBER'
   | 'INVALID_JSON'
-  | 'LOSSY_VALUE';
+  | 'LOSSY_VALUE'
+  | 'OUT_OF_BOUNDS';
 
 export const LIMIT_REMEDIES: Record<LimitReason, string> = {
   STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',
@@ -92,6 +93,8 @@ export class RaftkvError extends Error {
   readonly remedy: string;
   /** Set if the code has several causes. An error inherits the reason of its cause. */
   declare readonly reason?: ErrorReason;
+  /** With the reason `OUT_OF_BOUNDS`: the counter whose bound has stopped the call, without `keyPrefix`. */
+  declare readonly key?: string;
 
   constructor(code: ErrorCode, message: string, remedy = '', cause?: unknown, reason = reasonOf(cause)) {
     // Messages quote keys, paths and replies, and applications log them as they are.

@@ -11,6 +11,8 @@ import { printable } from './printable.ts';
 export const FIRST_LEVEL = 4;
 /** The cluster level from which writes can have request IDs. */
 export const REQUEST_ID_LEVEL = 10;
+/** The cluster level from which sums can have bounds, and counters are stored without padding. */
+export const BOUND_LEVEL = 11;
 /** The peer protocol version from which nodes vote on logins and grants. */
 export const ACCESS_PROTOCOL = 11;
 
@@ -29,7 +31,7 @@ interface VersionSupport {
 export const supportedVersions: VersionSupport = {
   protocolMin: 10,
   protocolMax: 11,
-  logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10],
+  logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10, 11],
 };
 
 /** The remedy for data written by a newer version of raftkv. */

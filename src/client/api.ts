@@ -88,6 +88,10 @@ export interface SetOptions extends WriteOptions {
 export interface IncrOptions {
   /** The TTL of the counter if this call creates it. An existing counter keeps its expiration time. */
   readonly ttlSeconds?: number | undefined;
+  /** Refuses a decrease to less than this, with the reason `OUT_OF_BOUNDS`. A missing counter counts as 0. */
+  readonly min?: number | bigint | undefined;
+  /** Refuses an increase to more than this, with the reason `OUT_OF_BOUNDS`. */
+  readonly max?: number | bigint | undefined;
 }
 
 export interface UpdateOptions extends CallOptions {
@@ -210,6 +214,7 @@ export interface TransactionContext extends RaftkvTransaction {
   /**
    * Like `incr`, but returns nothing and does not read the counter, so concurrent additions do not conflict. An
    * increase after a net decrease of the same counter does read it, because the counter may have stopped at 0.
+   * With `min` or `max`, the counter's net change is judged instead, and a bound refuses the whole transaction.
    */
   sum(key: string, by: number | bigint, options?: IncrOptions): void;
 }
@@ -293,7 +298,7 @@ export interface Client {
   cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions & CallOptions): Promise<boolean>;
   /** Deletes the item; with `unique`, only if it still has that version. Returns whether it was deleted. */
   delete(key: string, unique?: string): Promise<boolean>;
-  /** Adds `by` to a counter and returns the result. A missing counter starts at 0, and a counter stops at 0. */
+  /** Adds `by` to a counter and returns the result. A missing counter starts at 0. Without `min`, it stops at 0. */
   incr(key: string, by?: number | bigint, options?: IncrOptions & CallOptions): Promise<bigint>;
   /** Sets the item's TTL, or removes it without `ttlSeconds`. Returns whether the item exists. */
   touch(key: string, ttlSeconds?: number): Promise<boolean>;

@@ -55,6 +55,11 @@ const FLAGS_RULE: OptionRule = {
   expectation: `a whole number from 0 to ${FLAGS_MAX}`,
   accepts: (value) => Number.isInteger(value) && Number(value) >= 0 && Number(value) <= FLAGS_MAX,
 };
+const BOUND_RULE: OptionRule = {
+  expectation: 'a whole number from 0, or a bigint from 0 to 2^64 - 1',
+  accepts: (value) =>
+    typeof value === 'bigint' ? value >= 0n && value <= UINT64_MAX : Number.isSafeInteger(value) && Number(value) >= 0,
+};
 
 export function asRequired(rule: OptionRule): OptionRule {
   return { ...rule, isRequired: true };
@@ -66,7 +71,11 @@ export function asSecret(rule: OptionRule): OptionRule {
 
 export const WRITE_OPTION_RULES: OptionRules<WriteOptions> = { ttlSeconds: SECONDS_RULE, flags: FLAGS_RULE };
 export const SET_OPTION_RULES: OptionRules<SetOptions> = { ...WRITE_OPTION_RULES, keepTtl: BOOLEAN_RULE };
-export const INCR_OPTION_RULES: OptionRules<IncrOptions> = { ttlSeconds: SECONDS_RULE };
+export const INCR_OPTION_RULES: OptionRules<IncrOptions> = {
+  ttlSeconds: SECONDS_RULE,
+  min: BOUND_RULE,
+  max: BOUND_RULE,
+};
 export const CALL_OPTION_RULES: OptionRules<CallOptions> = { signal: SIGNAL_RULE };
 export const UPDATE_OPTION_RULES: OptionRules<UpdateOptions> = {
   ttlSeconds: {

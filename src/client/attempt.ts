@@ -1,6 +1,7 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
+import { crossesBound } from '../kv/arithmetic.ts';
 import type { IncrOptions, Item, SetOptions, TransactionContext, WriteOptions } from './api.ts';
 import {
   checkDelta,
@@ -17,7 +18,7 @@ import { DecodedValues } from './decoded-values.ts';
 import { buildReplacementWrite, buildWrite, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
-import { addToCounter, type Sum, sumCommand } from './sums.ts';
+import { addToCounter, boundOf, combineSums, outOfBoundsError, type Sum, sumCommand, toSum } from './sums.ts';
 import { checkUnused } from './unused-arguments.ts';
 
 export class TransactionAttempt {
@@ -35,6 +36,10 @@ export class TransactionAttempt {
   readonly #bufferedWrites = new Map<string, Write | null>();
   /** The additions to counters that this run has neither read nor written. */
   readonly #sums = new Map<string, Sum>();
+  /** The additions to the other counters since they were last overwritten, each with the count before them. */
+  readonly #knownSums = new Map<string, { readonly count: bigint; readonly sum: Sum }>();
+  /** The first bound that such additions have crossed. */
+  #boundError: RaftkvError | undefined;
   /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
   readonly #lastOperationByKey = new Map<string, Promise<unknown>>();
   /** The operations that have not succeeded yet. */
@@ -93,10 +98,15 @@ export class TransactionAttempt {
   /** Buffers the write that `createWrite` returns, after the earlier operations on the key. */
   write(key: string, createWrite: () => Write | null): void {
     this.#checkWritable(key);
+    // An overwrite makes a sum pointless, but not its bound.
+    if (this.#sums.get(key)?.bounds) this.#convertSumToIncr(key);
     this.#sums.delete(key);
-    if (this.#lastOperationByKey.has(key))
-      void this.#enqueue(key, async () => this.#bufferedWrites.set(key, createWrite()));
-    else this.#bufferedWrites.set(key, createWrite());
+    const overwrite = () => {
+      this.#judgeKnownSum(key);
+      this.#bufferedWrites.set(key, createWrite());
+    };
+    if (this.#lastOperationByKey.has(key)) void this.#enqueue(key, async () => overwrite());
+    else overwrite();
   }
 
   /** The keys that were read, each with whether it is also written. */
@@ -123,6 +133,21 @@ export class TransactionAttempt {
   /** Rejects if an `add` or `incr` failed. */
   async becomeReady(): Promise<void> {
     await Promise.all(this.#lastOperationByKey.values());
+  }
+
+  /** Call when ready. @throws RaftkvError REQUEST_REFUSED if a counter that was read or written crosses a bound */
+  checkBounds(): void {
+    for (const key of this.#knownSums.keys()) this.#judgeKnownSum(key);
+    if (this.#boundError) throw this.#boundError;
+  }
+
+  #judgeKnownSum(key: string): void {
+    const known = this.#knownSums.get(key);
+    if (known === undefined) return;
+    this.#knownSums.delete(key);
+    const { count, sum } = known;
+    const bound = boundOf(sum);
+    if (bound !== undefined && crossesBound(count, sum.delta, bound)) this.#boundError ??= outOfBoundsError(key, sum);
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
@@ -162,6 +187,7 @@ export class TransactionAttempt {
     return [...this.#sums].map(([key, sum]) => ({
       key,
       parts: [sumCommand(this.#commands.toPrefixedKey(key), sum, this.#clock)],
+      boundedSum: sum.bounds && sum,
     }));
   }
 
@@ -238,19 +264,23 @@ export class TransactionAttempt {
   #incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint> {
     checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
-    return this.#enqueueIncr(key, checkDelta(by), options);
+    return this.#enqueueIncr(key, toSum(checkDelta(by), options));
   }
 
   #sum(key: string, by: number | bigint, options: IncrOptions): void {
     checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
-    const delta = checkDelta(by);
-    const earlier = this.#sums.get(key) ?? { delta: 0n, ttlSeconds: options.ttlSeconds ?? 0 };
+    const sum = toSum(checkDelta(by), options);
+    const earlier = this.#sums.get(key);
+    const combined = combineSums(earlier, sum);
     const isReadOrWritten = this.#readPromises.has(key) || this.#bufferedWrites.has(key);
-    // No single command subtracts 5 and then adds 3: that turns 1 into 3, but 10 into 8.
-    const needsValue = earlier.delta < 0n && delta > 0n;
-    if (isReadOrWritten || needsValue) void this.#enqueueIncr(key, delta, options);
-    else this.#sums.set(key, { ...earlier, delta: earlier.delta + delta });
+    // No single command subtracts 5 and then adds 3 without a bound: that turns 1 into 3, but 10 into 8. And none can
+    // compare a change of more than 64 bits with a bound.
+    const needsValue = combined.bounds
+      ? combined.delta > UINT64_MAX || -combined.delta > UINT64_MAX
+      : earlier !== undefined && earlier.delta < 0n && sum.delta > 0n;
+    if (isReadOrWritten || needsValue) void this.#enqueueIncr(key, sum);
+    else this.#sums.set(key, combined);
   }
 
   /** Lets the next operation on the key see the result of its sum, at the cost of reading the counter. */
@@ -259,14 +289,19 @@ export class TransactionAttempt {
     // A read after the end must not remove a sum from the commit.
     if (sum === undefined || this.#hasEnded) return;
     this.#sums.delete(key);
-    void this.#enqueueIncr(key, sum.delta, { ttlSeconds: sum.ttlSeconds });
+    void this.#enqueueIncr(key, sum);
   }
 
-  #enqueueIncr(key: string, delta: bigint, { ttlSeconds }: IncrOptions): Promise<bigint> {
+  #enqueueIncr(key: string, addition: Sum): Promise<bigint> {
     return this.#enqueue(key, async () => {
       const buffered = this.#bufferedWrites.get(key);
       const item = buffered === undefined ? await this.#getStored(key) : null;
-      const total = addToCounter(parseCounter(key, (buffered ?? item)?.value), delta);
+      const current = parseCounter(key, (buffered ?? item)?.value);
+      const known = this.#knownSums.get(key);
+      const [count, sum] = [known?.count ?? current, combineSums(known?.sum, addition)];
+      this.#knownSums.set(key, { count, sum });
+      const total = sum.bounds ? addToCounter(count, sum.delta) : addToCounter(current, addition.delta);
+      const { ttlSeconds } = addition;
       const value = Buffer.from(`${total}`);
       const write = buffered ?? buildReplacementWrite(item, value, item === null ? { ttlSeconds } : {});
       this.#bufferedWrites.set(key, { ...write, value });

@@ -118,7 +118,8 @@ async function runUntilAborted<Result>(work: Work<Result>, scope: CallScope, sig
 function describeFailure(error: RaftkvError, call: string): RaftkvError {
   const message = `${call}: ${error.message}`;
   if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
-  return new RaftkvError(error.code, message, error.remedy, error.cause, error.reason);
+  const failure = new RaftkvError(error.code, message, error.remedy, error.cause, error.reason);
+  return error.key === undefined ? failure : Object.assign(failure, { key: error.key });
 }
 
 /** `tracePromise` publishes the result or the error. Both may contain values, so they bypass it. */

@@ -2,7 +2,7 @@
  * Guesses what a write of `commands.ts` does to items. It decodes the request, so that the many calls that are never
  * queued need not describe themselves. A wrong guess costs a retry.
  */
-import { NUMERIC_VALUE_BYTES_MAX } from '../kv/arithmetic.ts';
+import { crossesBound, NUMERIC_VALUE_BYTES_MAX } from '../kv/arithmetic.ts';
 import type { Item } from './api.ts';
 import { addToCounter } from './sums.ts';
 
@@ -22,8 +22,14 @@ export function predict(request: Buffer, items: Map<string, Item | null>): void 
     if (requiredUnique !== undefined && requiredUnique !== (item?.unique ?? '0')) return;
     if (value !== null) changes.set(key, predictedItem(value, Number(fields[0])));
     else if (command === 'delete' || command === 'md') changes.set(key, null);
-    else if (command === 'ma') changes.set(key, afterAdding(item, fields[3] === 'MD', fields[2]?.slice(1)));
-    else if (command.startsWith('sum')) changes.set(key, afterAdding(item, command === 'sumdown', fields[0]));
+    else if (command === 'ma' || command.startsWith('sum')) {
+      const after =
+        command === 'ma'
+          ? afterAdding(item, fields[3] === 'MD', fields[2]?.slice(1))
+          : afterAdding(item, command === 'sumdown', fields[0], fields[2]);
+      if (after === 'outOfBounds') return;
+      changes.set(key, after);
+    }
   }
   for (const [key, item] of changes) items.set(key, item);
 }
@@ -33,11 +39,16 @@ export function predictedItem(value: Uint8Array, flags: number): Item {
   return { value: Buffer.from(value.buffer, value.byteOffset, value.length), flags, unique: '', ttlSeconds: null };
 }
 
-/** As on the server, a number that gets shorter is padded with spaces. */
-function afterAdding(item: Item | null, isDecrease: boolean, amount = '0'): Item | null {
+function afterAdding(
+  item: Item | null,
+  isDecrease: boolean,
+  amount = '0',
+  bound?: string,
+): Item | null | 'outOfBounds' {
   const text = item?.value.toString() ?? '0';
   const [, digits] = /^(\d{1,20})(\s|$)/.exec(text) ?? [];
   if (digits === undefined || text.length > NUMERIC_VALUE_BYTES_MAX) return item;
-  const total = addToCounter(BigInt(digits), isDecrease ? -BigInt(amount) : BigInt(amount));
-  return predictedItem(Buffer.from(`${total}`.padEnd(text.length)), item?.flags ?? 0);
+  const [count, delta] = [BigInt(digits), isDecrease ? -BigInt(amount) : BigInt(amount)];
+  if (bound !== undefined && crossesBound(count, delta, BigInt(bound))) return 'outOfBounds';
+  return predictedItem(Buffer.from(`${addToCounter(count, delta)}`), item?.flags ?? 0);
 }

@@ -183,6 +183,7 @@ export class Transactions {
         await unlessAborted(attempt.becomeReady(), signal);
       }
       signal?.throwIfAborted();
+      attempt.checkBounds();
     } catch (error) {
       attempt.end();
       place?.release();

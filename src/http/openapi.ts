@@ -99,6 +99,8 @@ const BODY_CONTENT_BY_TYPE = {
             'For cas and check: the expected ETag without quotes. For check, 0 if the item must not exist.',
           ),
           by: integerSchema('For incr, decr, sumup and sumdown: the delta. Defaults to 1. A counter stops at 0.'),
+          min: integerSchema('For sumdown: the transaction fails with the reason outOfBounds if the result is lower.'),
+          max: integerSchema('For sumup: the transaction fails with the reason outOfBounds if the result is higher.'),
           flags: FLAGS_SCHEMA,
         },
       },
@@ -126,7 +128,7 @@ const LIMIT_PROPERTIES = {
 const PROBLEM_DETAILS: Readonly<Record<number, object>> = {
   409: {
     operation: integerSchema('The operation that failed, counted from 1.'),
-    reason: stringSchema('Why it failed, such as notStored or notFound.'),
+    reason: stringSchema('Why it failed, such as notStored, notFound or outOfBounds.'),
   },
 };
 

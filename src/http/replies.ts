@@ -24,13 +24,14 @@ const STATUSES = {
   421: ['Misdirected Request', 'REQUEST_REFUSED'],
   422: ['Unprocessable Content', 'REQUEST_INVALID'],
   431: ['Request Header Fields Too Large', 'REQUEST_INVALID'],
+  501: ['Not Implemented', 'REQUEST_REFUSED'],
   503: ['Service Unavailable', 'NOT_DONE'],
   504: ['Gateway Timeout', 'OUTCOME_UNKNOWN'],
   507: ['Insufficient Storage', 'REQUEST_REFUSED'],
 } as const;
 type Status = keyof typeof STATUSES;
 
-/** The reasons that only HTTP has. `ErrorReason` is a released union, and must not grow. */
+/** The reasons that only HTTP has. */
 type HttpReason = 'REQUEST_ID_REUSED' | 'REQUEST_DELAYED' | 'REQUEST_IDS_FULL' | 'UNKNOWN_ROUTE' | 'WRONG_CLUSTER';
 
 interface HttpErrorDetails {

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../base/errors.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { isBound, SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../kv/operations/bound.ts';
 import {
   CommandList,
   fitsTransaction,
@@ -15,7 +16,7 @@ import { FLAGS_RULE, readFlags, readTimeToLive, readUint64, TTL_RULE, TTL_SECOND
 
 /** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
-type Field = 'value' | 'ttl' | 'cas' | 'by' | 'keepTtl' | 'flags';
+type Field = 'value' | 'ttl' | 'cas' | 'by' | 'keepTtl' | 'flags' | 'min' | 'max';
 
 interface OperationTraits {
   readonly op: Op;
@@ -24,6 +25,8 @@ interface OperationTraits {
   readonly optionalFields?: readonly Field[];
   /** What the operation becomes with `keepTtl: true`. */
   readonly keepingTtl?: Pick<OperationTraits, 'op' | 'command'>;
+  /** The field with the operation's bound, and what the operation becomes if it is given. */
+  readonly bound?: { readonly field: 'min' | 'max'; readonly command: Command; readonly direction: number };
 }
 
 export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
@@ -48,8 +51,18 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
   decr: { op: Op.decr, command: Command.decr, optionalFields: ['by'] },
   touch: { op: Op.touch, command: Command.touch, requiredFields: ['ttl'] },
   check: { op: Op.check, command: Command.check, requiredFields: ['cas'] },
-  sumup: { op: Op.sumUp, command: Command.sumUp, optionalFields: ['by', 'ttl'] },
-  sumdown: { op: Op.sumDown, command: Command.sumDown, optionalFields: ['by', 'ttl'] },
+  sumup: {
+    op: Op.sumUp,
+    command: Command.sumUp,
+    optionalFields: ['by', 'ttl', 'max'],
+    bound: { field: 'max', command: Command.boundedSumUp, direction: SUM_UP_FLAGS },
+  },
+  sumdown: {
+    op: Op.sumDown,
+    command: Command.sumDown,
+    optionalFields: ['by', 'ttl', 'min'],
+    bound: { field: 'min', command: Command.boundedSumDown, direction: SUM_DOWN_FLAGS },
+  },
 };
 
 /**
@@ -121,8 +134,11 @@ function isEmpty(value: unknown): boolean {
   return value === null || value === '' || (value instanceof Object && Object.keys(value).length === 0);
 }
 
-function traitsOf({ op, keepTtl }: Readonly<Record<string, unknown>>): OperationTraits | undefined {
+function traitsOf(fields: Readonly<Record<string, unknown>>): OperationTraits | undefined {
+  const { op, keepTtl } = fields;
   const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
+  if (traits?.bound && fields[traits.bound.field] !== undefined)
+    return { ...traits, op: Op.boundedSum, command: traits.bound.command };
   return traits !== undefined && keepTtl === true ? { ...traits, ...traits.keepingTtl } : traits;
 }
 
@@ -160,7 +176,11 @@ function fillScratchCommand(
   const key = readTextOrBase64(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
-  const value = requiredFields.includes('value') ? readTextOrBase64(fields, 'value') : NO_BYTES;
+  const bound = op === Op.boundedSum ? traits.bound : undefined;
+  const boundText = bound ? Buffer.from(toDecimalString(fields[bound.field])) : NO_BYTES;
+  if (bound && !isBound(boundText, 0, boundText.length))
+    return `${bound.field} must be an unsigned 64-bit integer; send large values as strings`;
+  const value = requiredFields.includes('value') ? readTextOrBase64(fields, 'value') : boundText;
   if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
   const { keepTtl = false } = fields;
   if (typeof keepTtl !== 'boolean') return 'keepTtl must be true or false';
@@ -178,7 +198,7 @@ function fillScratchCommand(
   if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
   scratchCommand
     .begin(op, Buffer.concat([key, value]), 0, key.length)
-    .setStorageFields(flags, ttl, key.length, key.length + value.length);
+    .setStorageFields(bound?.direction ?? flags, ttl, key.length, key.length + value.length);
   if (requiredFields.includes('cas') || optionalFields.includes('by')) scratchCommand.setArg(number.high, number.low);
   return null;
 }

@@ -9,8 +9,8 @@
  */
 
 /**
- * The maximum length of a numeric value. The largest number has 20 digits, and `decr` pads a shorter result to the old
- * length; the remainder allows for leading zeros and white space. Without a limit, a 30-byte command could read and
+ * The maximum length of a numeric value. The largest number has 20 digits, and below cluster level 11, `decr` pads a
+ * shorter result to the old length; the remainder allows for leading zeros and white space. Without a limit, a 30-byte command could read and
  * copy a value of any size, on every replica and again on every restart.
  */
 export const NUMERIC_VALUE_BYTES_MAX = 64;
@@ -45,6 +45,14 @@ export function addDelta(value: string, deltaHigh: number, deltaLow: number, dir
   let number = 0;
   for (let i = start; i < end; i++) number = number * 10 + value.charCodeAt(i) - ZERO;
   return String(direction === 'up' ? number + deltaLow : Math.max(0, number - deltaLow));
+}
+
+/**
+ * Whether a sum would cross its bound. Only the bound in the sum's direction counts, so a counter that is outside of
+ * its bounds can move back.
+ */
+export function crossesBound(count: bigint, delta: bigint, bound: bigint): boolean {
+  return delta < 0n ? count + delta < bound : delta > 0n && count + delta > bound;
 }
 
 function addBigDelta(number: bigint, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {

@@ -89,6 +89,7 @@ const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.guard]: null,
   [Op.part]: null,
   [Op.author]: null,
+  [Op.boundedSum]: null,
 };
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];

@@ -1,3 +1,4 @@
+import { crossesBound } from './arithmetic.ts';
 import { ItemCommands } from './item-commands.ts';
 import { accountedBytesOf, isTooLarge, storeGrowthBytes } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
@@ -24,7 +25,7 @@ export class ClassicCommands extends ItemCommands {
   #expiresAtMs = 0;
 
   execute(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
-    const rejection = this.prepare(op, item, limits) ?? this.checkCapacity(this.preparedGrowthBytes, limits);
+    const rejection = this.prepare(op, item, payload, limits) ?? this.checkCapacity(this.preparedGrowthBytes, limits);
     if (rejection === null) return this.perform(op, item, payload);
     this.text = '';
     // As in memcached, a failed `set` removes the old item, so that clients do not keep reading an outdated value.
@@ -33,7 +34,7 @@ export class ClassicCommands extends ItemCommands {
   }
 
   /** Validates the command. Returns the reason to reject it, or null; the caller must still check store capacity. */
-  prepare(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
+  prepare(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode | null {
     this.item = null;
     this.text = '';
     this.preparedGrowthBytes = 0;
@@ -59,6 +60,7 @@ export class ClassicCommands extends ItemCommands {
         return this.#prepareArithmetic(op, item, limits);
       case Op.sumUp:
       case Op.sumDown:
+        if (this.command.hasBound && this.#crossesBound(item, payload)) return 'outOfBounds';
         if (item !== undefined) return this.#prepareArithmetic(op === Op.sumUp ? Op.incr : Op.decr, item, limits);
         this.text = initialCountOf(this.command);
         if (!this.#expiresImmediately())
@@ -184,6 +186,16 @@ export class ClassicCommands extends ItemCommands {
     if (text.length <= item.valueLength) return null;
     this.preparedGrowthBytes = text.length - item.valueLength;
     return isTooLarge(item.keyLength + text.length, limits) ? 'tooLarge' : null;
+  }
+
+  /** False for an item that is not a number, which the sum then rejects. */
+  #crossesBound(item: StoredItem | undefined, payload: Buffer): boolean {
+    const { op, valueStart, valueLength } = this.command;
+    const count = item === undefined ? '0' : this.applyDelta(item, 0, 0, 'up');
+    if (count === null) return false;
+    const amount = BigInt(this.command.cas());
+    const bound = BigInt(payload.toString('latin1', valueStart, valueStart + valueLength));
+    return crossesBound(BigInt(count), op === Op.sumUp ? amount : -amount, bound);
   }
 
   #createCounter(payload: Buffer): ResultCode {

@@ -1,3 +1,4 @@
+import { BOUND_LEVEL } from '../base/versions.ts';
 import { addDelta, NUMERIC_VALUE_BYTES_MAX } from './arithmetic.ts';
 import type { NewValue } from './items/new-value.ts';
 import type { Store } from './items/store.ts';
@@ -35,10 +36,14 @@ export abstract class ItemCommands {
     return item.valueLength > NUMERIC_VALUE_BYTES_MAX ? null : addDelta(item.value, high, low, direction);
   }
 
-  /** As in memcached, a shorter number is padded with spaces, and the STALE and WON bits survive if it fits. */
+  /**
+   * As in memcached, the STALE and WON bits survive if the number fits. Below `BOUND_LEVEL`, a shorter number is also
+   * padded with spaces.
+   */
   protected storeNumber(item: StoredItem, number: string, cas: Cas): void {
     const { valueLength, flags, expiresAtMs, tokens } = item;
-    this.store.update(item, this.value.setToText(number.padEnd(valueLength)), flags, expiresAtMs, cas, this.nowMs);
+    const text = this.state.level < BOUND_LEVEL ? number.padEnd(valueLength) : number;
+    this.store.update(item, this.value.setToText(text), flags, expiresAtMs, cas, this.nowMs);
     this.store.setRecacheFlags(item, number.length > valueLength ? 0 : tokens);
   }
 }

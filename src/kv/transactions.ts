@@ -52,21 +52,27 @@ export class Transactions {
     return { code: 'committed', text: '', detail: { kind: 'commit', cas: nextCas(this.#state), results } };
   }
 
-  /** Returns the position of the first command that would fail and the reason, or null if all would succeed. */
+  /**
+   * Returns the position of the first command that would fail and the reason, or null if all would succeed. A bound
+   * counts last: it is a final answer, which must not hide that the transaction rests on an outdated read.
+   */
   #validate(payload: Buffer, start: number, end: number, limits: BatchHeader): TransactionRejectionDetail | null {
     const { store, timeMs } = this.#state;
     const writtenKeys = new Set<string>();
     let growthBytes = 0;
     let position = 0;
     let lastGrowingPosition = 0;
+    let outOfBoundsPosition = 0;
     for (let at = start; at < end; ) {
       at = this.#command.read(payload, at);
       position++;
       const rejection = this.#validateCommand(payload, limits, writtenKeys);
-      if (rejection !== null) return { kind: 'refusal', position, reason: rejection };
+      if (rejection === 'outOfBounds') outOfBoundsPosition ||= position;
+      else if (rejection !== null) return { kind: 'refusal', position, reason: rejection };
       growthBytes += this.#classicCommands.preparedGrowthBytes;
       if (this.#classicCommands.preparedGrowthBytes > 0) lastGrowingPosition = position;
     }
+    if (outOfBoundsPosition > 0) return { kind: 'refusal', position: outOfBoundsPosition, reason: 'outOfBounds' };
     if (!store.lacksCapacity(growthBytes, limits.storeBytesMax, timeMs)) return null;
     return { kind: 'refusal', position: lastGrowingPosition, reason: 'outOfMemory' };
   }
@@ -78,7 +84,7 @@ export class Transactions {
       const { size } = writtenKeys;
       if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
-    const rejection = this.#classicCommands.prepare(op, this.#findLiveItem(payload), limits);
+    const rejection = this.#classicCommands.prepare(op, this.#findLiveItem(payload), payload, limits);
     if (op === Op.guard) return checkGuard(this.#command, payload, this.#findLiveItem(payload));
     // Deleting a missing item does not fail the transaction.
     return op === Op.delete && rejection === 'notFound' ? null : rejection;
@@ -96,7 +102,7 @@ export class Transactions {
       const bytesBefore = item?.valueLength ?? 0;
       // Reset the counter, so that every command of the transaction generates the same CAS value.
       state.casCounter = casCounter;
-      this.#classicCommands.prepare(op, item, limits);
+      this.#classicCommands.prepare(op, item, payload, limits);
       const code = this.#classicCommands.perform(op, item, payload);
       results.push({ code, text: code === 'number' ? this.#classicCommands.text : '', detail: null });
       this.#notifyObserver(payload, code, bytesBefore);

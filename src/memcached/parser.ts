@@ -1,4 +1,5 @@
 import { VALUE_DIGEST_PATTERN } from '../base/value-digest.ts';
+import { isBound } from '../kv/operations/bound.ts';
 import type { SessionRequest, WaitRequest } from '../requests/arguments.ts';
 import { Command, commandSpecOf } from '../requests/commands.ts';
 import type { Request } from '../requests/request.ts';
@@ -169,7 +170,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'begin')) return this.#parseWithoutArguments(Command.begin, consumed);
         if (tokens.is(0, buffer, 'check')) return this.#parseCheck(buffer, consumed);
         if (tokens.is(0, buffer, 'guard')) return this.#parseGuard(buffer, consumed);
-        if (tokens.is(0, buffer, 'sumup')) return this.#parseSum(Command.sumUp, buffer, consumed);
+        if (tokens.is(0, buffer, 'sumup')) return this.#parseSum(Command.sumUp, Command.boundedSumUp, buffer, consumed);
         if (tokens.is(0, buffer, 'abort')) return this.#parseWithoutArguments(Command.abort, consumed);
         if (tokens.is(0, buffer, 'slabs')) return this.#parseSlabs(buffer, consumed);
         break;
@@ -184,7 +185,8 @@ export class RequestParser extends TextRequest {
           return this.#parseStorageCommand(Command.replace, buffer, start, next, end);
         if (tokens.is(0, buffer, 'prepend'))
           return this.#parseStorageCommand(Command.prepend, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'sumdown')) return this.#parseSum(Command.sumDown, buffer, consumed);
+        if (tokens.is(0, buffer, 'sumdown'))
+          return this.#parseSum(Command.sumDown, Command.boundedSumDown, buffer, consumed);
         if (tokens.is(0, buffer, 'version')) return this.replyWith(VERSION, consumed);
         if (tokens.is(0, buffer, 'session')) return this.#parseSession(buffer, consumed);
         break;
@@ -317,10 +319,15 @@ export class RequestParser extends TextRequest {
     return this.tokens.count === 1 ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
-  /** `sumup <key> <amount> <exptime>`, and the same for `sumdown` */
-  #parseSum(command: Command, buffer: Buffer, consumed: number): number {
-    const isValid = this.tokens.count === 4 && this.readKey() && this.readArg(buffer, 2) && this.readExptime(buffer, 3);
-    return isValid ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
+  /** `sumup <key> <amount> <exptime> [<max>]`, and the same for `sumdown` with `<min>` */
+  #parseSum(command: Command, bounded: Command, buffer: Buffer, consumed: number): number {
+    const { tokens } = this;
+    const hasBound = tokens.count === 5;
+    this.valueStart = hasBound ? tokens.start(4) : 0;
+    this.valueEnd = hasBound ? tokens.end(4) : 0;
+    const isComplete = hasBound ? isBound(buffer, this.valueStart, this.valueEnd) : tokens.count === 4;
+    const isValid = isComplete && this.readKey() && this.readArg(buffer, 2) && this.readExptime(buffer, 3);
+    return isValid ? this.complete(hasBound ? bounded : command, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** `guard <key> [<flags> <digest>]` */

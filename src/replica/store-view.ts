@@ -41,6 +41,11 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'onEntriesAp
     return this.#stateMachine.isAtEntryBoundary ? this.#stateMachine.appliedIndex : null;
   }
 
+  /** The cluster level as of the last applied entry. */
+  get level(): number {
+    return this.#stateMachine.level;
+  }
+
   /** The underlying store. Do not keep it across event loop iterations, because installing a snapshot replaces it. */
   get store(): Store {
     return this.#stateMachine.store;

@@ -103,6 +103,9 @@ export const Command = {
   sumDown: 53,
   /** Compares an item's flags and value at the start of a transaction. */
   guard: 54,
+  /** A sum with a bound, which also works outside a transaction. The bound is the request's value. */
+  boundedSumUp: 55,
+  boundedSumDown: 56,
 } as const;
 export type Command = (typeof Command)[keyof typeof Command];
 
@@ -584,6 +587,13 @@ const COMMAND_SPECS: Readonly<Record<Command, CommandSpec>> = {
   [Command.sumDown]: variantOf(CHECK, {
     displayName: 'sumdown',
     op: Op.sumDown,
+    permission: 'write',
+    counters: 'decr',
+  }),
+  [Command.boundedSumUp]: variantOf(INCR, { displayName: 'sumup', op: Op.boundedSum, permission: 'write' }),
+  [Command.boundedSumDown]: variantOf(INCR, {
+    displayName: 'sumdown',
+    op: Op.boundedSum,
     permission: 'write',
     counters: 'decr',
   }),

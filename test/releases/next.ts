@@ -21,7 +21,7 @@ const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${N
 
 const version: readonly Change[] = [
   { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },
-  { file: 'base/versions.ts', find: ', 10]', replace: `, 10, ${NEXT_VERSION}]` },
+  { file: 'base/versions.ts', find: ', 11]', replace: `, 11, ${NEXT_VERSION}]` },
 ];
 
 const operation: readonly Change[] = [

@@ -26,13 +26,16 @@ const REMEDIES: Record<ErrorReason, string> = {
   ...LIMIT_REMEDIES,
   UNREACHABLE: 'Check the addresses and the network. `raftkv status` shows whether the nodes are running.',
   NO_QUORUM: 'Run `raftkv status`, and start the nodes that are down.',
-  CONTENTION: 'Try again. If it repeats, shorten the transaction, or have all writers of the key take a lock.',
+  CONTENTION:
+    'To change a busy counter, use transaction.sum, with min or max if it has a limit. To only report it, read it with ' +
+    'store.get, which does not conflict. Otherwise shorten the transaction, or have all writers of the key take a lock.',
   BACKLOG: 'Make fewer calls at a time, or raise timeoutMs.',
   ABORTED: 'Try again with a new signal.',
   CLOSED: 'Connect again.',
   TOO_LARGE: 'Write less data at a time, or raise limits.itemBytesMax on every node.',
   NOT_A_NUMBER: 'Use another key for the counter, or store a number in this one.',
   INVALID_JSON: 'Read the item as text, or store it with setJson.',
+  OUT_OF_BOUNDS: 'This is an answer, such as "sold out". Repeating the call helps only after the counter has changed.',
   LOSSY_VALUE: 'Read the bytes with getItem in a transaction, and write bytes. To replace the value, use set.',
 };
 

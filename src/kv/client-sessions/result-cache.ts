@@ -25,6 +25,7 @@ const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
   'outOfMemory',
   'committed',
   'notCommitted',
+  'outOfBounds',
 ];
 
 /** A result starts with its code and the length of its text. */

@@ -12,6 +12,7 @@ import {
   readBatchHeader,
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
+import { isBound, SUM_DOWN_FLAGS } from './bound.ts';
 import { findMetaBlockProblem, META_BLOCK_BYTES } from './meta.ts';
 import { AUTHOR_LEVEL, findOpTraits, isSessionOp, Op, opTraits } from './operations.ts';
 import { REQUEST_BLOCK_BYTES } from './request-id.ts';
@@ -88,6 +89,8 @@ function validateCommands(
       throw invalidBatchError('has a part that extends beyond its command', offset);
     const innerCount = effectiveOp === Op.transaction ? view.getUint32(at + 24, true) : 0;
     if (traits.hasMetaBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
+    if (effectiveOp === Op.boundedSum && !isValidBoundedSum(bytes, at, valueAt, valueLength))
+      throw invalidBatchError('has a sum with an invalid direction or bound', offset);
     level = Math.max(level, traits.level, blockBytes > 0 ? opTraits(op as Op).level : FIRST_LEVEL);
     at = valueAt + valueLength;
     if (effectiveOp === Op.transaction && at <= end)
@@ -108,6 +111,10 @@ function readWrappedOp(bytes: Buffer, at: number, blockBytes: number, offset: nu
     throw invalidBatchError(`has operation ${op} ${place}, where it is not allowed`, offset);
   }
   return op;
+}
+
+function isValidBoundedSum(bytes: Buffer, at: number, valueAt: number, valueLength: number): boolean {
+  return bytes.readUInt32LE(at + 4) <= SUM_DOWN_FLAGS && isBound(bytes, valueAt, valueAt + valueLength);
 }
 
 function validateMetaBlock(bytes: Buffer, blockStart: number, valueLength: number, offset: number): void {

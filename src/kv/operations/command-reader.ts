@@ -2,6 +2,7 @@ import { cachedViewOf } from '../../base/bytes.ts';
 import { readUint64 } from '../../base/uint64.ts';
 import { CurrentAuthor } from './author.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
+import { SUM_DOWN_FLAGS } from './bound.ts';
 import { casFromHalves } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
 import { REQUEST_BLOCK_BYTES } from './request-id.ts';
@@ -16,6 +17,8 @@ export class CommandReader {
   argLow = 0;
   keyStart = 0;
   valueStart = 0;
+  /** Whether the command is a sum whose value is its bound. */
+  hasBound = false;
   /** The command's position in a client session (see `SessionPosition`). `sessionId` is 0 if it has no session. */
   sessionId = 0;
   sessionEpoch = 0;
@@ -44,6 +47,8 @@ export class CommandReader {
     this.requestBlockStart = 0;
     if ((head & 0xff) === Op.inSession) this.#readSessionBlock(bytes, this.keyStart);
     else if ((head & 0xff) === Op.withRequestId) this.#readRequestBlock(bytes, this.keyStart);
+    this.hasBound = (this.op as Op) === Op.boundedSum;
+    if (this.hasBound) this.op = this.flags === SUM_DOWN_FLAGS ? Op.sumDown : Op.sumUp;
     this.valueStart = this.keyStart + keyLength;
     return this.valueStart + this.valueLength;
   }

@@ -1,4 +1,4 @@
-import { FIRST_LEVEL, REQUEST_ID_LEVEL } from '../../base/versions.ts';
+import { BOUND_LEVEL, FIRST_LEVEL, REQUEST_ID_LEVEL } from '../../base/versions.ts';
 
 /** The input and output types of the state machine: operations, items and results. */
 
@@ -47,12 +47,17 @@ export const Op = {
   withRequestId: 32,
   /** Changes nothing, and has its value as its result. Only for a request ID, whose copies then all get that result. */
   reject: 33,
+  /** A `sumUp` or `sumDown` that fails if its result would cross a bound (bound.ts). It is read as one of those two. */
+  boundedSum: 34,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 /** The operations of the meta commands, which carry a block of extra arguments (meta.ts). */
 export type MetaOp = typeof Op.metaGet | typeof Op.metaSet | typeof Op.metaDelete | typeof Op.metaArithmetic;
 /** Any operation except those that only add information to a command (batch.ts). */
-export type AppliedOp = Exclude<Op, typeof Op.inSession | typeof Op.withRequestId | typeof Op.author>;
+export type AppliedOp = Exclude<
+  Op,
+  typeof Op.inSession | typeof Op.withRequestId | typeof Op.author | typeof Op.boundedSum
+>;
 /** The operations that open, resume and close client sessions. */
 export type SessionOp = typeof Op.beginSession | typeof Op.resumeSession | typeof Op.endSession;
 /** The non-meta operations that act on a single item. */
@@ -141,6 +146,7 @@ const TRAITS_BY_OP: Readonly<Record<Op, OpTraits>> = {
   [Op.author]: { ...KEYLESS_TRAITS, isAllowedStandalone: false, level: AUTHOR_LEVEL },
   [Op.sumUp]: { ...SUM_TRAITS, growth: 'createsCounter', condition: 'none' },
   [Op.sumDown]: { ...SUM_TRAITS, growth: 'createsCounter', condition: 'none' },
+  [Op.boundedSum]: { ...TOUCH_TRAITS, level: BOUND_LEVEL, growth: 'createsCounter', condition: 'none' },
   // A false condition would be replaced by a `cas`, which does not halt the session.
   [Op.guard]: { ...SUM_TRAITS, hasExptime: false, growth: 'none', condition: 'none' },
   [Op.withRequestId]: { ...KEYLESS_TRAITS, level: REQUEST_ID_LEVEL },
@@ -177,6 +183,7 @@ export type ResultCode =
   /** `item` is the counter and `text` its new value. Also the result of opening or resuming a session. */
   | 'number'
   | 'nonNumeric'
+  | 'outOfBounds'
   /** A hit for getAndTouch, metaGet or get. The result's `item` is the item found. */
   | 'value'
   | 'tooLarge'

@@ -109,5 +109,6 @@ export function parseBasicAuth(header: string): Credential | null {
 /** The same for an unknown user and a wrong password, so that it reveals no usernames. */
 export const WRONG_LOGIN = {
   error: 'the username or password is wrong',
-  remedy: "Compare them with the authFile, on this node and on the majority. If the password comes from a file, remove its trailing newline.",
+  remedy:
+    'Compare them with the authFile, on this node and on the majority. If the password comes from a file, remove its trailing newline.',
 } as const;

@@ -198,7 +198,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     const awaitsStream = (stream ?? waitingAdd) !== null && this.#socket.writableLength === 0;
     const awaitsTurn = this.#pipeline.turns.isWaiting || this.#host.largeWrites.isWaiting(this);
     const awaitsNode =
-      awaitsStream || awaitsTurn || this.#pipeline.accessCheck.isPending || (head?.pendingResultCount ?? 0) > 0;
+      awaitsStream || awaitsTurn || this.#pipeline.readBarrier.isPending || (head?.pendingResultCount ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
     this.#consecutiveIdleChecks = wasActive || awaitsNode ? 0 : this.#consecutiveIdleChecks + 1;

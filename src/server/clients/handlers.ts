@@ -185,6 +185,7 @@ function finishWrite(slot: Slot, { counters }: ClientState): EarlyReply {
     return code;
   }
   if (code === 'rejected') {
+    if (text === 'boundsUnavailable') return text;
     if (text !== '') return { kind: 'quotaExceeded', message: text };
     slot.code = 'notStored';
   }

@@ -1,10 +1,14 @@
 import type { Job } from '../../base/background-scheduler.ts';
+import { BOUND_LEVEL } from '../../base/versions.ts';
+import { Op } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
-import { Command, commandKindOf } from '../../requests/commands.ts';
+import { argumentOf } from '../../requests/arguments.ts';
+import { Command, commandKindOf, commandSpecOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import { waitOf } from '../../requests/wait.ts';
 import { AccessCheck } from '../access/access-check.ts';
 import { admit, isAdmitted, type Rejection, wouldDeny } from '../access/admission.ts';
+import { ReadBarrier } from '../access/read-barrier.ts';
 import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { countResult } from '../requests/counters.ts';
 import type { ConnectionReplyStatus, Protocol, ReplyContext } from '../requests/protocol.ts';
@@ -40,7 +44,8 @@ interface PipelineOwner extends Job {
  */
 export class Pipeline implements SlotOwner {
   readonly turns: WindowTurns;
-  readonly accessCheck: AccessCheck;
+  readonly readBarrier: ReadBarrier;
+  readonly #accessCheck: AccessCheck;
   readonly #owner: PipelineOwner;
   readonly #client: ClientState;
   readonly #host: PortServices;
@@ -57,7 +62,11 @@ export class Pipeline implements SlotOwner {
     this.#client = client;
     this.#host = host;
     this.turns = new WindowTurns(owner, host);
-    this.accessCheck = new AccessCheck(owner, host.access);
+    const { access, replica } = host;
+    this.readBarrier = new ReadBarrier(owner, (completion) =>
+      access?.replica ? access.replica.confirm(completion) : replica.read(completion),
+    );
+    this.#accessCheck = new AccessCheck(this.readBarrier, access);
   }
 
   get head(): Slot | null {
@@ -82,7 +91,7 @@ export class Pipeline implements SlotOwner {
   /** Called before each pass over the input buffer. */
   beginPass(): void {
     this.#client.pendingReads.beginPass();
-    this.accessCheck.beginPass();
+    this.#accessCheck.beginPass();
   }
 
   /**
@@ -192,7 +201,9 @@ export class Pipeline implements SlotOwner {
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(command: Command, request: Request, input: Buffer, bytes: number): boolean {
     const { limits, windows, largeWrites, commandSplitter } = this.#host;
-    const obstacle = this.accessCheck.check(command);
+    // The level may have risen without this node knowing.
+    const isAboveLevel = this.#isAboveLevel(command, request);
+    const obstacle = this.#accessCheck.check(command) ?? (isAboveLevel ? this.readBarrier.pass() : null);
     if (obstacle !== null) return obstacle !== 'mustWait' && this.#queueFailure(obstacle, request, input);
     const kind = commandKindOf(command);
     const window = kind === 'write' ? windows.writes : windows.reads;
@@ -203,7 +214,7 @@ export class Pipeline implements SlotOwner {
     if (kind !== 'local' && !largeWrites.admitOrEnqueue(this.#owner, isLarge)) return false;
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     this.#client.quotaCheck.beginRequest(this.#owner.requestEndOffset, this.#owner.traffic.receivedBytes);
-    const verdict = admit(command, request, input, this.#client, this.#host);
+    const verdict = isAboveLevel ? 'boundsUnavailable' : admit(command, request, input, this.#client, this.#host);
     if (verdict === 'mustWait') return false;
     // A `commit` ends its transaction even if it is not admitted.
     if (!isAdmitted(verdict)) this.#client.transaction.discard();
@@ -218,6 +229,15 @@ export class Pipeline implements SlotOwner {
     // An `mg` that creates its item is proposed only later, so a sync could release its reservation too early.
     if (kind === 'read' && this.#client.quotaCheck.hasReserved) this.#barrierSlot = slot;
     return true;
+  }
+
+  /** Every node would skip the whole batch that such a request is in. */
+  #isAboveLevel(command: Command, request: Request): boolean {
+    if (this.#host.replica.view.level >= BOUND_LEVEL) return false;
+    if (command === Command.commit) return this.#client.transaction.toRequest().commands.some(hasBound);
+    return command === Command.transact
+      ? argumentOf(request, 'transaction').commands.some(hasBound)
+      : hasBound(command);
   }
 
   #chargeWindow(slot: Slot): void {
@@ -251,11 +271,12 @@ export class Pipeline implements SlotOwner {
 
   #reject(slot: Slot, rejection: Rejection, request: Request): void {
     const { identity } = request;
-    if (identity !== null && typeof rejection === 'object' && rejection.kind === 'quotaExceeded') {
+    // Another node, or a later copy, could be admitted, so the first answer to a request ID must be recorded.
+    if (identity !== null && typeof rejection === 'object' && rejection.kind === 'quotaExceeded')
       this.#client.copyOf(request)?.proposeRejection(slot, rejection.message);
-      return;
-    }
-    this.#replaceReply(slot, rejection);
+    else if (identity !== null && rejection === 'boundsUnavailable')
+      this.#client.copyOf(request)?.proposeRejection(slot, rejection);
+    else this.#replaceReply(slot, rejection);
   }
 
   /** Applies the outcome of the request at the head of the queue to the connection, before its reply is written. */
@@ -305,4 +326,8 @@ export class Pipeline implements SlotOwner {
     this.#queue.push(slot);
     return slot;
   }
+}
+
+function hasBound(command: Command): boolean {
+  return commandSpecOf(command).op === Op.boundedSum;
 }

@@ -105,6 +105,12 @@ export function createHttpProtocol(
   };
 }
 
+const BOUNDS_UNAVAILABLE = errorReply({
+  status: 501,
+  error: 'nothing was changed: min and max do not work until the upgrade of the cluster is finished',
+  remedy: 'Upgrade every node, and run `raftkv upgrade finish`.',
+});
+
 function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'tooManyConnections') return TOO_MANY_CONNECTIONS_REPLY;
   if (typeof status === 'object' && status.kind === 'userAtLimit') return connectionLimitReply(status.message);
@@ -113,6 +119,7 @@ function encodeStatus(status: ConnectionReplyStatus): Buffer {
   if (status === 'requestIdReused') return REQUEST_ID_REUSED;
   if (status === 'requestLate') return REQUEST_DELAYED;
   if (status === 'tooManyRequestIds') return REQUEST_IDS_FULL;
+  if (status === 'boundsUnavailable') return BOUNDS_UNAVAILABLE;
   if (status === 'stopping') return NODE_STOPPING_REPLY;
   if (typeof status === 'object' && status.kind === 'quotaExceeded')
     return jsonReply(507, { code: 'QUOTA_EXCEEDED', error: status.message, remedy: QUOTA_REMEDY });
@@ -360,6 +367,7 @@ function writeTransaction(slot: Slot, context: ReplyContext): void {
 const TRANSACTION_REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
   nonNumeric: 'Use incr, decr, sumup and sumdown only on items whose value is a number.',
+  outOfBounds: 'The counter would cross its min or max. Repeating the transaction helps only after it has changed.',
   tooLarge: TOO_LARGE_REMEDY,
   outOfMemory: LIMIT_REMEDIES.STORE_FULL,
 };

@@ -1,8 +1,9 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
+import { SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../../kv/operations/bound.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { LISTED_KEY_BYTES, type TransactionRequest } from '../../requests/arguments.ts';
-import { commandSpecOf } from '../../requests/commands.ts';
+import { Command, commandSpecOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import { copyMetaArgumentsToSlot, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
@@ -43,7 +44,10 @@ export function buildWriteCommand(op: Op, parser: Request, input: Buffer): Write
   if (storesValue)
     scratchCommand.setStorageFields(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
   else if (op === Op.guard) scratchCommand.setStorageFields(0, 0, parser.valueStart, parser.valueEnd);
-  else if (hasExptime) scratchCommand.exptimeSeconds = parser.exptimeSeconds;
+  else if (op === Op.boundedSum) {
+    const direction = parser.command === Command.boundedSumDown ? SUM_DOWN_FLAGS : SUM_UP_FLAGS;
+    scratchCommand.setStorageFields(direction, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
+  } else if (hasExptime) scratchCommand.exptimeSeconds = parser.exptimeSeconds;
   return scratchCommand.setArg(parser.argHigh, parser.argLow);
 }
 

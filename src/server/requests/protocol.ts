@@ -86,6 +86,8 @@ export type ExtensionStatus =
   | 'retry'
   | 'noSession'
   | 'sessionsUnavailable'
+  /** The cluster level is too low for a sum with a bound. */
+  | 'boundsUnavailable'
   | 'noTransaction'
   | 'notInTransaction'
   | 'transactionTooLarge'

@@ -546,6 +546,7 @@ export const statuses: Record<ErrorReason, number> = {
   NOT_A_NUMBER: 422,
   INVALID_JSON: 422,
   LOSSY_VALUE: 422,
+  OUT_OF_BOUNDS: 409,
 };
 
 export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {

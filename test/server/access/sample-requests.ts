@@ -90,6 +90,8 @@ export const TEXT_REQUESTS: Readonly<Record<keyof typeof Command, (target: Targe
   check: ({ key, cas }) => [`check ${key} 0`, `check ${key} ${cas}`].map(inTransaction),
   sumUp: ({ key }) => classicWrite(`sumup ${key} 1 0`),
   sumDown: ({ key }) => classicWrite(`sumdown ${key} 1 0`),
+  boundedSumUp: ({ key }) => classicWrite(`sumup ${key} 1 0 99`),
+  boundedSumDown: ({ key }) => classicWrite(`sumdown ${key} 1 0 0`),
   guard: ({ key }) =>
     [key, `${key} 0 ${digestValue(Buffer.from('7'))}`].map((fields) => `begin\r\nguard ${fields}\r\ncommit`),
   commit: () => ['begin\r\ncommit'],
@@ -155,7 +157,7 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
     ]),
   transact: ({ key, cas }) =>
     Object.entries(OPERATIONS).flatMap(([op, { requiredFields: needs = [], keepingTtl }]) => {
-      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1, keepTtl: true, flags: 1 };
+      const values = { value: '7', ttl: 100, cas: `${cas}`, by: 1, keepTtl: true, flags: 1, min: 0, max: 99 };
       const fields = Object.fromEntries(needs.map((name) => [name, values[name]]));
       return [{ key }, { keyBase64: base64(key) }, ...(keepingTtl ? [{ key, keepTtl: true }] : [])].map(
         (name): HttpSample => {

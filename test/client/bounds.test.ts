@@ -1,0 +1,167 @@
+import { describe, expect, it, vi } from 'vitest';
+import type { TransactionContext } from '../../src/client/api.ts';
+import { answers, clientOf, fakeNode } from './fake-node.ts';
+import { newStore } from './support.ts';
+
+const UINT64_MAX = 2n ** 64n - 1n;
+const outOfBounds = (key: string) => ({ code: 'REQUEST_REFUSED', reason: 'OUT_OF_BOUNDS', key });
+
+type Addition = readonly [by: number | bigint, options?: { min?: number | bigint; max?: number | bigint }];
+
+/** The stored value, the additions, and the value afterward. Undefined stands for a refusal. */
+const CASES: readonly (readonly [string | null, readonly Addition[], string | undefined])[] = [
+  ['10', [[-10, { min: 0 }]], '0'],
+  ['10', [[-11, { min: 0 }]], undefined],
+  ['3  ', [[-1, { min: 2 }]], '2'],
+  ['3', [[-2, { min: 2 }]], undefined],
+  ['3', [[2, { max: 5 }]], '5'],
+  ['3', [[3, { max: 5 }]], undefined],
+  [null, [[-1, { min: 0 }]], undefined],
+  [null, [[5, { max: 5 }]], '5'],
+  [null, [[6, { max: 5 }]], undefined],
+  // A bound stops only a change in its direction.
+  ['1', [[1, { min: 5 }]], '2'],
+  ['9', [[-1, { max: 5 }]], '8'],
+  ['9', [[0, { min: 0, max: 5 }]], '9'],
+  ['1', [[-5, { max: 5 }]], '0'],
+  // No wrapping.
+  [`${UINT64_MAX}`, [[1, { min: 0 }]], undefined],
+  [`${UINT64_MAX - 1n}`, [[1, { max: UINT64_MAX }]], `${UINT64_MAX}`],
+  // The net change counts, under every bound.
+  ['2', [[-5, { min: 0 }], [3]], '0'],
+  ['2', [[-5], [4], [-1, { min: 0 }]], '0'],
+  ['2', [[-1, { min: 0 }], [-2]], undefined],
+  [
+    '5',
+    [
+      [-1, { min: 3 }],
+      [-2, { min: 0 }],
+    ],
+    undefined,
+  ],
+  ['0', [[9, { max: 5 }], [-4]], '5'],
+  ['0', [[UINT64_MAX, { min: 0 }], [2]], undefined],
+  [`${UINT64_MAX}`, [[-UINT64_MAX, { min: 0 }], [-1]], undefined],
+];
+
+const WAYS: Record<string, (transaction: TransactionContext, additions: readonly Addition[]) => unknown> = {
+  sums: ({ sum }, additions) => additions.map(([by, options]) => sum('n', by, options)),
+  async 'sums after a read'({ get, sum }, additions) {
+    await get('n');
+    for (const [by, options] of additions) sum('n', by, options);
+  },
+  async 'sums between reads'({ get, sum }, additions) {
+    for (const [by, options] of additions) {
+      sum('n', by, options);
+      await get('n');
+    }
+  },
+  'unawaited increments': ({ incr }, additions) => additions.map(([by, options]) => incr('n', by, options)),
+};
+
+describe('a bound', () => {
+  it.each(Object.entries(WAYS))('holds for %s in a transaction, which changes all or nothing', async (_, add) => {
+    const { store } = await newStore();
+    for (const [before, additions, after] of CASES) {
+      await Promise.all([store.delete('order'), before === null ? store.delete('n') : store.set('n', before)]);
+      const done = store.transact(async (transaction) => {
+        transaction.set('order', 'x');
+        await add(transaction, additions);
+      });
+      if (after === undefined) await expect(done).rejects.toMatchObject(outOfBounds('n'));
+      else await done;
+      const stored = { n: await store.get('n'), order: await store.get('order') };
+      expect(stored, `${before} ${additions}`).toEqual({ n: after ?? before, order: after ? 'x' : null });
+    }
+  });
+
+  it('holds for incr, which returns the count', async () => {
+    const store = (await newStore()).newClient({ keyPrefix: 'shop:' });
+    for (const [before, [[by, options] = [], ...others], after] of CASES) {
+      if (others.length > 0) continue;
+      await (before === null ? store.delete('n') : store.set('n', before));
+      if (after === undefined) await expect(store.incr('n', by, options)).rejects.toMatchObject(outOfBounds('n'));
+      else expect(await store.incr('n', by, options)).toBe(BigInt(after));
+      expect(await store.get('n')).toBe(after ?? before);
+    }
+  });
+
+  it('holds for a counter that the transaction overwrites before or afterward', async () => {
+    const { store } = await newStore();
+    const run = (work: (transaction: TransactionContext) => unknown) => store.transact(async (each) => work(each));
+    await store.set('n', '1');
+    await expect(run(({ sum, set }) => [sum('n', -2, { min: 0 }), set('n', '9')])).rejects.toMatchObject(
+      outOfBounds('n'),
+    );
+    await expect(run(({ sum, set }) => [set('n', '0'), sum('n', -1, { min: 0 })])).rejects.toMatchObject(
+      outOfBounds('n'),
+    );
+    await run(({ sum, set }) => [sum('n', -1, { min: 0 }), set('n', '9'), sum('n', -9, { min: 0 })]);
+    expect(await store.get('n')).toBe('0');
+  });
+
+  it('sells exactly the stock, runs each function once, and does not halt the calls behind a refusal', async () => {
+    const { store, newClient } = await newStore();
+    await store.set('stock', '25');
+    const buy = vi.fn(async ({ sum }: TransactionContext) => sum('stock', -1, { min: 0 }));
+    const clients = [store, newClient(), newClient(), newClient()];
+    const outcomes = await Promise.allSettled(
+      clients.flatMap((client) => Array.from({ length: 10 }, () => client.transact(buy))),
+    );
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(25);
+    expect(buy).toHaveBeenCalledTimes(40);
+    const take = () => store.incr('stock', -1, { min: 0 }).catch(({ reason }) => reason);
+    const calls = [take(), store.update('stock', (text) => `${Number(text) + 1}`), take(), take(), store.incr('stock')];
+    expect(await Promise.all(calls)).toEqual(['OUT_OF_BOUNDS', '1', 0n, 'OUT_OF_BOUNDS', 1n]);
+  });
+
+  it.each([false, true])(
+    'gives way to a conflict, so that the function runs again (reads the counter: %s)',
+    async (reads) => {
+      const { store } = await newStore();
+      await Promise.all([store.set('stock', '1'), store.set('count', '2')]);
+      await store.transact(async ({ get, sum }) => {
+        const count = Number(await get('count'));
+        if (reads) await get('stock');
+        if (count === 2) await store.set('count', '1');
+        sum('stock', -count, { min: 0 });
+      });
+      expect(await store.get('stock')).toBe('0');
+    },
+  );
+
+  it('does not hide that the item is not a number', async () => {
+    const { store } = await newStore();
+    await store.set('n', 'x');
+    await expect(store.incr('n', -1, { min: 0 })).rejects.toMatchObject({ reason: 'NOT_A_NUMBER' });
+  });
+
+  it('must be valid, or nothing is sent', async () => {
+    const { store, writes } = await newStore();
+    const invalid = [-1, 0.5, Number.NaN, 2 ** 53, UINT64_MAX + 1n, '1', null].flatMap((each) => [
+      { min: each },
+      { max: each },
+    ]);
+    for (const options of [...invalid, { min: 2, max: 1 }] as object[]) {
+      await expect(store.incr('n', 1, options)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+      await expect(store.transact(async ({ sum }) => sum('n', 1, options))).rejects.toMatchObject({
+        code: 'REQUEST_INVALID',
+      });
+    }
+    expect(writes()).toBe(0);
+  });
+
+  it('names the upgrade if a node takes it for a syntax error', async () => {
+    const node = await fakeNode(answers('CLIENT_ERROR bad command line format'));
+    await expect(clientOf([node]).incr('n', -1, { min: 0 })).rejects.toMatchObject({
+      code: 'REQUEST_REFUSED',
+      remedy: expect.stringContaining('raftkv upgrade finish'),
+    });
+  });
+});
+
+it('a counter that gets shorter is stored without padding', async () => {
+  const { store } = await newStore();
+  await Promise.all([store.incr('n', 10), store.incr('n', -10)]);
+  expect(await store.get('n')).toBe('0');
+});
