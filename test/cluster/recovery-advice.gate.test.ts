@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until, untilAllVote } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
+import { FREQUENT_SNAPSHOTS, storeSnapshot } from '../support/stored-snapshot.ts';
 
 /** Tests that the advice after a lost majority leads to every acknowledged write that is still on a disk. */
 
@@ -90,11 +91,11 @@ describe.each([
 ])('with a copy from before a restore that has %s', (_, hasSnapshot) => {
   /** The old cluster has the higher term, and has been written to after the backup. Leaves all nodes stopped. */
   async function restoreBesideOldCopies(): Promise<void> {
-    cluster = await startCluster({ quickElections: true });
+    cluster = await startCluster({ quickElections: true, settings: FREQUENT_SNAPSHOTS });
     await write('backed-up');
     const backup = join(cluster.folder, 'backup');
-    // A node that sends a backup keeps its snapshot.
-    await cluster.command('snapshot', 'save', backup, '--node', hasSnapshot ? '2' : '1');
+    await cluster.command('snapshot', 'save', backup);
+    if (hasSnapshot) await storeSnapshot(cluster, 2);
     for (let restarts = 0; restarts < 3; restarts++) {
       await kill();
       await start();

@@ -1,5 +1,4 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -75,7 +74,9 @@ function run(where: 'near' | 'far', ...args: string[]): ChildProcess {
 
 function writeConfig(ids: readonly number[]): void {
   const settings = { cluster: 'lines', trustedNetwork: true, dataDir: join(folder, 'data'), walSegmentBytes: 32 * MIB };
-  writeFileSync(CONFIG, JSON.stringify({ ...settings, nodes: ids.map(nodeOf) }));
+  // Small enough for the leader to have compacted its log before a node joins.
+  const snapshotLogBytes = 24 * MIB;
+  writeFileSync(CONFIG, JSON.stringify({ ...settings, snapshotLogBytes, nodes: ids.map(nodeOf) }));
 }
 
 async function statusOf(id: number): Promise<StatusBody | undefined> {
@@ -108,9 +109,6 @@ function randomText(bytes: number): string {
 /** A new node joins over the slow network while clients write at less than its bandwidth. */
 async function joinWhileOthersWrite({ bytes, writtenBytesPerSecond = 0 }: Sizes) {
   await startCluster(bytes);
-  const leader = (await statusOf(1))?.replica?.leader;
-  // Ensures that the leader has compacted its log.
-  await once(run('near', 'snapshot', 'save', join(folder, 'first.snapshot'), '--node', String(leader)), 'exit');
   let writing = true;
   let written = 0;
   const client = await connect(nodeOf(1).clientPort, undefined, null, NEAR);

@@ -18,6 +18,7 @@ import { type Cluster, createCluster } from '../support/cluster.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { copyTree } from '../support/copy-tree.ts';
 import { listFilesRecursively } from '../support/stored-data.ts';
+import { FREQUENT_SNAPSHOTS, storeSnapshot } from '../support/stored-snapshot.ts';
 import { converse } from '../support/text-client.ts';
 
 /** Tests how a binary treats data written by a newer version, as happens after a downgrade. */
@@ -30,11 +31,12 @@ let whole: string;
 const pathOf = (folder: string) => listFilesRecursively(join(cluster.directory(1), folder)).at(-1) ?? '';
 
 beforeAll(async () => {
-  cluster = await createCluster({ nodes: 1, inProcess: true });
+  cluster = await createCluster({ nodes: 1, inProcess: true, settings: FREQUENT_SNAPSHOTS });
   await cluster.start(1);
   await cluster.serving(1);
   expect(await converse(cluster.node(1).clientPort, 'set a 0 0 1\r\nx\r\n')).toBe('STORED\r\n');
   expect(await cluster.command('snapshot', 'save', backup)).toMatchObject({ code: 0 });
+  await storeSnapshot(cluster, 1);
   await cluster.kill(1, 'SIGTERM');
   whole = join(scratch, 'whole');
   copyTree(cluster.directory(1), whole);

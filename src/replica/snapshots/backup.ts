@@ -3,7 +3,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } from '../../storage/snapshots/format.ts';
 import { snapshotCorruptError } from '../../storage/snapshots/reader.ts';
-import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
+import type { SnapshotInfo, Snapshots, TemporarySnapshot } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
@@ -16,17 +16,27 @@ interface BackupRequest {
   readonly isWanted: () => boolean;
   /** Whether a snapshot started for this request has finished, successfully or not. */
   wasTried: boolean;
+  /** The temporary file that this request is a reader of. */
+  shared: SharedFile | null;
 }
 
-/** Serves backups from this node's snapshot files, triggering a new snapshot if the newest is too old. */
+/** A temporary snapshot, which is removed when its last reader is done. */
+interface SharedFile {
+  readonly file: TemporarySnapshot;
+  readers: number;
+}
+
+/** Serves backups from the stored snapshot or, if that is too old, from a temporary one. */
 export class Backups extends Component<ContextWithMutable<'snapshots'>> {
-  readonly #snapshotter: Pick<Snapshotter, 'canStart' | 'start'>;
+  readonly #snapshotter: Pick<Snapshotter, 'canStart' | 'startForBackup'>;
   readonly #requests = new Set<BackupRequest>();
+  /** The newest temporary file, while it has readers. */
+  #newestShared: SharedFile | null = null;
 
   constructor(
     context: ContextWithMutable<'snapshots'>,
     loop: Loop,
-    snapshotter: Pick<Snapshotter, 'canStart' | 'start'>,
+    snapshotter: Pick<Snapshotter, 'canStart' | 'startForBackup'>,
   ) {
     super(context, loop);
     this.#snapshotter = snapshotter;
@@ -40,17 +50,55 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
    */
   async create(isWanted = () => true): Promise<Backup> {
     const { stateMachine, snapshots } = this.context;
-    const request = { index: stateMachine.appliedIndex, isWanted, wasTried: false };
+    const request: BackupRequest = { index: stateMachine.appliedIndex, isWanted, wasTried: false, shared: null };
     this.#requests.add(request);
+    this.#shareNewestFile();
     this.loop.run(() => this.#startIfRequested());
     const poll = () => !this.#isPending(request) || undefined;
     await this.loop.pendingRequests.wait({ poll, timeoutMs: null, onAbort: () => true });
     this.#requests.delete(request);
     // Fail if the replica has stopped, because the state of an out-of-service node may be wrong.
-    return pinSnapshot(
-      snapshots,
-      this.loop.stopReason === null && isWanted() && this.#isSatisfied(request) ? snapshots.newest : null,
-    );
+    const mayServe = this.loop.stopReason === null && isWanted();
+    const backup = request.shared && this.#backupOf(request.shared);
+    if (mayServe && backup !== null) return backup;
+    backup?.release();
+    return pinSnapshot(snapshots, mayServe && this.#isSatisfied(request) ? snapshots.newest : null);
+  }
+
+  /** Makes each request that the newest temporary file covers a reader of it. */
+  #shareNewestFile(): void {
+    const shared = this.#newestShared;
+    if (shared === null) return;
+    for (const request of this.#requests) {
+      if (request.shared !== null || request.index > shared.file.info.index) continue;
+      request.shared = shared;
+      shared.readers++;
+    }
+    this.#removeIfUnread(shared);
+  }
+
+  #removeIfUnread(shared: SharedFile): void {
+    if (shared.readers > 0) return;
+    if (this.#newestShared === shared) this.#newestShared = null;
+    shared.file.remove();
+  }
+
+  #backupOf(shared: SharedFile): Backup {
+    let isHeld = true;
+    return {
+      info: shared.file.info,
+      async read(offset, length) {
+        const bytes = await shared.file.read(offset, length);
+        if (bytes === null) throw noSnapshotError();
+        return bytes;
+      },
+      release: () => {
+        if (!isHeld) return;
+        isHeld = false;
+        shared.readers--;
+        this.#removeIfUnread(shared);
+      },
+    };
   }
 
   /** Also tries to start the snapshot here, because under load every iteration may end in the middle of an entry. */
@@ -65,10 +113,13 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   #startIfRequested(): void {
     if (this.#requests.size === 0 || !this.#snapshotter.canStart) return;
     const pending = [...this.#requests].filter((request) => this.#isPending(request));
-    const onEnd = () => {
+    const onEnd = (file: TemporarySnapshot | null) => {
       for (const request of pending) request.wasTried = true;
+      if (file === null) return;
+      this.#newestShared = { file, readers: 0 };
+      this.#shareNewestFile();
     };
-    if (pending.length > 0) this.#snapshotter.start(() => pending.some(({ isWanted }) => isWanted()), onEnd);
+    if (pending.length > 0) this.#snapshotter.startForBackup(() => pending.some(({ isWanted }) => isWanted()), onEnd);
   }
 
   /**
@@ -80,7 +131,7 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   }
 
   #isPending(request: BackupRequest): boolean {
-    return !request.wasTried && !this.#isSatisfied(request) && request.isWanted();
+    return !request.wasTried && request.shared === null && !this.#isSatisfied(request) && request.isWanted();
   }
 }
 

@@ -1,6 +1,6 @@
 import { encodeConfiguration } from '../../raft/state/configuration.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
-import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
+import type { SnapshotHead, SnapshotInfo, SnapshotWriter, TemporarySnapshot } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
@@ -11,7 +11,7 @@ import type { Loop } from '../node-loop.ts';
  * snapshot transfer still needs. The other files in this module send, receive and load snapshots:
  *
  *   state ─▶ snapshotter.ts ─▶ file ─▶ server.ts ═ network ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
- *                               └───▶ backup.ts
+ *                  └─▶ temporary file ─▶ backup.ts
  */
 
 /** Delay before retrying a snapshot that failed on a full disk, so that the disk is not immediately filled again. */
@@ -62,10 +62,13 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   }
 
   #startIfDue(): void {
-    if (!this.canStart) return;
+    if (this.canStart && this.#isDue()) this.#start();
+  }
+
+  #isDue(): boolean {
     const bytesSince = this.#applier.bytesApplied - this.#bytesAppliedAtLastSnapshot;
     const isNeeded = this.#wasNewestSnapshotLost() || bytesSince >= this.#thresholdBytes();
-    if (isNeeded && this.context.clock.monotonicMs() >= this.#retryAtMs) this.start(() => true);
+    return isNeeded && this.context.clock.monotonicMs() >= this.#retryAtMs;
   }
 
   /** Compacts periodically, because followers may need less of the log by now or a lagging WAL may have caught up. */
@@ -109,13 +112,37 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     this.#bytesAppliedAtLastSnapshot = this.#applier.bytesApplied;
   }
 
-  /** Starts a snapshot; requires `canStart`. It is canceled once `isWanted` returns false. `onEnd` is always called. */
-  start(isWanted: () => boolean, onEnd = () => {}): void {
+  /**
+   * Starts a snapshot for a backup; requires `canStart`. It goes to a temporary file, because `undo` replays the log
+   * from the stored snapshot, and so cannot reach past a new one. It is canceled once `isWanted` returns false.
+   *
+   * A regular snapshot that is due is taken instead. Otherwise one backup after another could let the log grow forever.
+   * @param onEnd is always called, with the temporary file if there is one
+   */
+  startForBackup(isWanted: () => boolean, onEnd: (file: TemporarySnapshot | null) => void): void {
+    if (this.#isDue()) {
+      this.#start(() => onEnd(null));
+      return;
+    }
+    const { context, loop } = this;
+    const startedMs = context.clock.monotonicMs();
+    this.#isWriting = true;
+    const writing = writeStateSnapshot(context, loop, (head) => context.snapshots.writeTemporary(head), isWanted);
+    loop.runInBackground(writing, (outcome) => {
+      this.#isWriting = false;
+      if (outcome === 'diskFull') context.logger.warn({}, 'disk full: no backup taken');
+      else if (outcome !== 'abandoned') this.#report(outcome.info, startedMs, { isTemporary: true });
+      onEnd(typeof outcome === 'string' ? null : outcome);
+    });
+  }
+
+  #start(onEnd = () => {}): void {
     const index = this.context.stateMachine.appliedIndex;
     const bytesAtStart = this.#applier.bytesApplied;
     const startedMs = this.context.clock.monotonicMs();
     this.#isWriting = true;
-    this.loop.runInBackground(writeStateSnapshot(this.context, this.loop, isWanted), (outcome) => {
+    const writing = writeStateSnapshot(this.context, this.loop, (head) => this.context.snapshots.write(head));
+    this.loop.runInBackground(writing, (outcome) => {
       this.#isWriting = false;
       onEnd();
       if (outcome === 'diskFull') this.#postponeAfterDiskFull();
@@ -125,14 +152,18 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     });
   }
 
-  #finishSnapshot({ index, term, byteLength }: SnapshotInfo, bytesAtStart: number, startedMs: number): void {
+  #finishSnapshot(info: SnapshotInfo, bytesAtStart: number, startedMs: number): void {
+    this.#report(info, startedMs);
+    this.#bytesAppliedAtLastSnapshot = bytesAtStart;
+    this.loop.step({ kind: 'snapshotStored', index: info.index, term: info.term });
+    this.#compact();
+  }
+
+  #report({ index, byteLength }: SnapshotInfo, startedMs: number, fields: { readonly isTemporary?: true } = {}): void {
     const { clock, metrics, logger } = this.context;
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     metrics.snapshots.recordMs(tookMs);
-    logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
-    this.#bytesAppliedAtLastSnapshot = bytesAtStart;
-    this.loop.step({ kind: 'snapshotStored', index, term });
-    this.#compact();
+    logger.info({ index, bytes: byteLength, tookMs, ...fields }, 'took a snapshot');
   }
 
   #postponeAfterDiskFull(): void {
@@ -142,18 +173,19 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
 }
 
 /** The result of writing a snapshot. A full disk is not fatal, because nothing depends on an unfinished snapshot. */
-type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
+type WriteOutcome<Result> = Result | 'abandoned' | 'diskFull';
 
 /**
  * Writes a snapshot of the state as of this call, one chunk per event loop iteration. No entry may be partially
  * applied. Everything needed from the core is captured before the first `await`.
  */
-async function writeStateSnapshot(
-  context: ContextWithMutable<'snapshots' | 'stateMachine'>,
+async function writeStateSnapshot<Result>(
+  context: ContextWithMutable<'stateMachine'>,
   loop: Loop,
-  isWanted: () => boolean,
-): Promise<WriteOutcome> {
-  const { stateMachine, snapshots, observer, limits } = context;
+  startWriting: (head: SnapshotHead) => Promise<SnapshotWriter<Result>>,
+  isWanted = () => true,
+): Promise<WriteOutcome<Result>> {
+  const { stateMachine, observer, limits } = context;
   const { log, configurations } = loop.core;
   const index = stateMachine.appliedIndex;
   const term = log.termAt(index);
@@ -164,9 +196,9 @@ async function writeStateSnapshot(
   observer?.beforeSnapshot(index);
   // This cancels any digest that `StateCheck` is computing, because the state supports only one iterator at a time.
   const iterator = stateMachine.beginSnapshot();
-  let writer: SnapshotWriter | null = null;
+  let writer: SnapshotWriter<Result> | null = null;
   try {
-    writer = await snapshots.write(head);
+    writer = await startWriting(head);
     for (;;) {
       await loop.waitForTimeSlice();
       // Installing a snapshot from the leader closes the iterator.

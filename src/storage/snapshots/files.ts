@@ -13,6 +13,7 @@ import type {
   SnapshotReceiver,
   Snapshots,
   SnapshotWriter,
+  TemporarySnapshot,
 } from './types.ts';
 import { PendingFile, SnapshotEncoder } from './writer.ts';
 
@@ -49,8 +50,9 @@ export const SNAPSHOT_READ_BYTES_MAX = 4 * 1024 * 1024;
 
 const WRITING_SUFFIX = '.tmp';
 const RECEIVING_SUFFIX = '.part';
-/** Matches temporary files left behind by an interrupted snapshot write or transfer. */
-const LEFTOVER_NAME_PATTERN = /^\d{16}-\d+\.snapshot\.(tmp|part)$/;
+const TEMPORARY_SUFFIX = '.backup';
+/** Matches temporary files left behind by an interrupted snapshot write, transfer or backup. */
+const LEFTOVER_NAME_PATTERN = /^\d{16}-\d+\.snapshot\.(tmp|part|backup)$/;
 
 /**
  * Opens the snapshot directory and removes incomplete files.
@@ -92,6 +94,7 @@ class SnapshotFiles implements Snapshots {
   readonly #files: StoredFile[] = [];
   #fileBeingWritten: PendingFile | null = null;
   #incomingSnapshot: IncomingSnapshot | null = null;
+  readonly #temporaryFiles = new Set<PendingFile>();
   /** The tail of the promise chain that serializes changes to the set of files. Never rejects. */
   #lastOperation: Promise<unknown> = Promise.resolve();
   #isClosed = false;
@@ -130,22 +133,55 @@ class SnapshotFiles implements Snapshots {
   }
 
   write(head: SnapshotHead): Promise<SnapshotWriter> {
+    const path = this.#pathOf(head.index, head.term);
+    return this.#startWriting(head, path + WRITING_SUFFIX, (file) =>
+      this.#install(file, { ...head, path, byteLength: file.byteLength }),
+    );
+  }
+
+  writeTemporary(head: SnapshotHead): Promise<SnapshotWriter<TemporarySnapshot>> {
+    const path = this.#pathOf(head.index, head.term) + TEMPORARY_SUFFIX;
+    return this.#startWriting(head, path, async (file) => {
+      this.#fileBeingWritten = null;
+      this.#temporaryFiles.add(file);
+      const info = { ...head, path, byteLength: file.byteLength };
+      return {
+        info,
+        read: async (offset, length) => (file.isMovedOrRemoved ? null : readRange(this.#disk, info, offset, length)),
+        remove: () => this.#removeTemporary(file),
+      };
+    });
+  }
+
+  /** @param complete receives the sealed file, inside `#runExclusively` */
+  #startWriting<Result>(
+    head: SnapshotHead,
+    path: string,
+    complete: (file: PendingFile) => Promise<Result>,
+  ): Promise<SnapshotWriter<Result>> {
     return this.#runExclusively(async () => {
       if (this.#fileBeingWritten !== null && !this.#fileBeingWritten.isMovedOrRemoved) {
         throw new RaftkvError('INVARIANT_BROKEN', 'a second snapshot was started while one was in progress');
       }
-      const path = this.#pathOf(head.index, head.term);
-      const file = await this.#create(path + WRITING_SUFFIX);
+      const file = await this.#create(path);
       this.#fileBeingWritten = file;
       const encoder = await SnapshotEncoder.start(file, head, this.#options.clusterName);
       return {
         write: (chunk) => encoder.write(chunk),
         finish: async () => {
           await encoder.end();
-          return this.#runExclusively(() => this.#install(file, { ...head, path, byteLength: file.byteLength }));
+          return this.#runExclusively(() => complete(file));
         },
         abandon: () => file.discard(),
       };
+    });
+  }
+
+  #removeTemporary(file: PendingFile): void {
+    this.#temporaryFiles.delete(file);
+    this.#runExclusively(() => file.discard()).catch((error: unknown) => {
+      // The next startup removes it.
+      this.#options.logger.error({ path: file.path, err: error }, 'cannot remove the temporary file of a backup');
     });
   }
 
@@ -184,13 +220,10 @@ class SnapshotFiles implements Snapshots {
   async read(index: number, term: number, offset: number, length: number): Promise<SnapshotRange | null> {
     const stored = this.#find(index, term);
     if (stored === undefined || (stored.pinCount === 0 && stored !== this.#newestFile())) return null;
-    const { path, byteLength } = stored.info;
-    const wanted = Math.max(0, Math.min(length, SNAPSHOT_READ_BYTES_MAX, byteLength - offset));
     stored.pinCount++;
     try {
-      const bytes = Buffer.allocUnsafeSlow(wanted);
-      const count = await withFile(this.#disk, path, (file) => file.read(bytes, 0, wanted, offset));
-      if (count === wanted) return { bytes, byteLength };
+      const bytes = await readRange(this.#disk, stored.info, offset, length);
+      if (bytes !== null) return { bytes, byteLength: stored.info.byteLength };
       // A short read means that the file was truncated. `verify` handles that like any other corruption.
       await this.verify(index, term);
       return null;
@@ -235,6 +268,7 @@ class SnapshotFiles implements Snapshots {
     await this.#runExclusively(async () => {
       await this.#fileBeingWritten?.discard();
       await this.#incomingSnapshot?.file.discard();
+      for (const file of this.#temporaryFiles) await file.discard();
     });
   }
 
@@ -354,6 +388,14 @@ class SnapshotFiles implements Snapshots {
     this.#lastOperation = result.catch(() => {});
     return result;
   }
+}
+
+/** Returns null if the file is shorter than `info` says. */
+async function readRange(disk: Disk, info: SnapshotInfo, offset: number, length: number): Promise<Buffer | null> {
+  const wanted = Math.max(0, Math.min(length, SNAPSHOT_READ_BYTES_MAX, info.byteLength - offset));
+  const bytes = Buffer.allocUnsafeSlow(wanted);
+  const count = await withFile(disk, info.path, (file) => file.read(bytes, 0, wanted, offset));
+  return count === wanted ? bytes : null;
 }
 
 function toSnapshotInfo(head: SnapshotFileHead, path: string): SnapshotInfo {

@@ -41,6 +41,11 @@ export interface Snapshots {
    */
   write(head: SnapshotHead): Promise<SnapshotWriter>;
   /**
+   * Like `write`, but the file never becomes `newest`, replaces no snapshot, and does not survive a restart. Only one
+   * such file may exist for each index.
+   */
+  writeTemporary(head: SnapshotHead): Promise<SnapshotWriter<TemporarySnapshot>>;
+  /**
    * Reads the newest snapshot. If it is corrupt, or `reader` throws SNAPSHOT_DAMAGED, the file is quarantined and
    * `newest` becomes the next older snapshot or null. The caller must then restart the load from scratch.
    * @throws RaftkvError SNAPSHOT_DAMAGED; errors thrown by `reader`
@@ -64,8 +69,17 @@ export interface Snapshots {
   hold(index: number, term: number): (() => void) | null;
   /** Starts or resumes receiving this snapshot. Any other partially received snapshot is discarded. */
   receive(index: number, term: number): Promise<SnapshotReceiver>;
-  /** Removes incomplete files. */
+  /** Removes incomplete and temporary files. */
   close(): Promise<void>;
+}
+
+/** A snapshot file that the node itself does not depend on. */
+export interface TemporarySnapshot {
+  readonly info: SnapshotInfo;
+  /** As `Snapshots.read`. Returns null if the file was removed or truncated. */
+  read(offset: number, length: number): Promise<Buffer | null>;
+  /** Removes the file in the background. */
+  remove(): void;
 }
 
 export interface SnapshotRange {
@@ -78,14 +92,15 @@ export interface SnapshotRange {
  * Writes one snapshot. Calls must not overlap, except for `abandon`, which waits for the call in flight and makes later
  * calls fail.
  */
-export interface SnapshotWriter {
+export interface SnapshotWriter<Result = SnapshotInfo> {
   /** Writes a chunk. Resolves when the next one may be written. */
   write(chunk: Buffer): Promise<void>;
   /**
    * Durably installs the snapshot as the newest and removes older ones that are not held. If a snapshot at least as new
-   * was received meanwhile, discards the written file and returns the received snapshot instead.
+   * was received meanwhile, discards the written file and returns the received snapshot instead. A temporary snapshot
+   * is only completed.
    */
-  finish(): Promise<SnapshotInfo>;
+  finish(): Promise<Result>;
   /** Removes the unfinished file. Has no effect after `finish`. */
   abandon(): Promise<void>;
 }

@@ -1,9 +1,12 @@
+import { dirname } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { silentLogger } from '../../../src/base/logger.ts';
 import { SnapshotLoader } from '../../../src/kv/snapshot.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { ReplicaLimits } from '../../../src/replica/limits.ts';
 import type { Backup } from '../../../src/replica/replica.ts';
+import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { SNAPSHOT_TRAILER_BYTES } from '../../../src/storage/snapshots/format.ts';
 import { readSnapshotFile, readSnapshotHead } from '../../../src/storage/snapshots/reader.ts';
 import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';
@@ -343,7 +346,7 @@ describe('a follower that was offline for too long', { tags: 'long' }, () => {
   it('uses the received snapshot for a backup whose state it replaced', async () => {
     const cluster = await start({ transferChunkBytes: 256 * 1024, transferChunksMax: 4 });
     await write(cluster, 1, 30, 15_000);
-    const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
+    const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && path.endsWith('.backup'));
     const asked = cluster.replica(3).backup({ isStale: true });
     await cluster.waitUntilIdle();
     expect(own.waiting).toHaveLength(1);
@@ -755,6 +758,43 @@ describe('a backup', () => {
     second?.release();
     await cluster.waitUntilIdle();
     expect(filesOf(cluster, 2)).toHaveLength(1);
+  });
+
+  it('keeps the stored snapshot and the log, from which `undo` reads', async () => {
+    const cluster = await start({ snapshotLogBytes: 1 << 20 });
+    await write(cluster, 1, 30);
+    const taking = cluster.replica(2).backup();
+    await cluster.waitUntilIdle();
+    (await taking).release();
+    await cluster.run(2000);
+    expect(cluster.replica(2).status()).toMatchObject({ snapshotIndex: 0, firstLogIndex: 1 });
+    expect(filesOf(cluster, 2)).toEqual([]);
+  });
+
+  it('that is requested again and again does not keep the log from being compacted', async () => {
+    const cluster = await start();
+    for (let i = 0; i < 55; i++) {
+      const taking = cluster.replica(2).backup({ isStale: true });
+      await write(cluster, 1, 2);
+      (await taking).release();
+    }
+    await cluster.run(2000);
+    const { firstLogIndex, lastLogIndex } = cluster.replica(2).status();
+    expect(firstLogIndex).toBeGreaterThan(lastLogIndex / 2);
+    expect(filesOf(cluster, 2)).toHaveLength(1);
+  });
+
+  it('that a crash interrupted leaves no file after the restart', async () => {
+    const cluster = await start({ snapshotLogBytes: 1 << 20 });
+    await write(cluster, 1, 30);
+    const taking = cluster.replica(2).backup();
+    await cluster.waitUntilIdle();
+    const { path } = (await taking).info;
+    const disk = new MemoryDisk();
+    disk.plant(path, cluster.node(2).disk.contentOf(path));
+    const directory = dirname(path);
+    const opened = await openSnapshots({ disk, directory, clusterName: 'test', logger: silentLogger, onDamage: null });
+    expect({ newest: opened.newest, files: await disk.list(directory) }).toEqual({ newest: null, files: [] });
   });
 
   it('that is canceled leaves no file', async () => {

@@ -40,8 +40,6 @@ it('undoes a flush from the archive in two runs with an interruption, and restor
   const countItems = async () => Number(/curr_items (\d+)/.exec(await client.request('stats\r\n', 'block'))?.[1]);
   await client.request('flush_all\r\n');
   await untilArchived();
-  // A backup replaces the node's snapshot, so the old values now come from the archive.
-  expect((await cluster.command('snapshot', 'save', join(cluster.folder, 'empty.snapshot'))).code).toBe(0);
   const { change } = JSON.parse((await cluster.command('changes', '--since', beforeFlush, '--json')).stdout);
 
   const archive = join(cluster.folder, 'archive');
