@@ -69,9 +69,14 @@ const CAS_AHEAD_OF_CLOCK_WARNING =
 
 /**
  * Populates the data directory as the first node of a cluster with a new id. It is valid once the promise resolves.
+ * @param serves whether the node may serve before a majority of `node.members` has joined it
  * @throws RaftkvError BACKUP_INVALID if a counter is close to overflowing, or CLOCK_WRONG, before writing anything
  */
-export async function bootstrapCluster(initial: InitialState, node: BootstrapTarget): Promise<BootstrapResult> {
+export async function bootstrapCluster(
+  initial: InitialState,
+  node: BootstrapTarget,
+  serves: 'alone' | 'withMajority' = 'alone',
+): Promise<BootstrapResult> {
   const { index, currentTerm, state } = initial;
   const { nodeId, members, random, clock } = node;
   checkCounterHeadroom({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
@@ -79,7 +84,8 @@ export async function bootstrapCluster(initial: InitialState, node: BootstrapTar
   state.resetForNewCluster(casCounter);
   const directoryId = newDirectoryId(random);
   const configuration = initialConfiguration(nodeId, directoryId, members, random);
-  await buildDataDirectory(node, initial, configuration, directoryId);
+  const lifecycle = serves === 'withMajority' && members.length > 1 ? 'recovering' : 'normal';
+  await buildDataDirectory(node, initial, configuration, directoryId, lifecycle);
   return { clusterId: configuration.clusterId, warning: isAheadOfClock ? CAS_AHEAD_OF_CLOCK_WARNING : '' };
 }
 
@@ -133,6 +139,7 @@ export async function buildDataDirectory(
   initial: InitialState,
   configuration: Configuration,
   directoryId: number,
+  lifecycle: 'normal' | 'recovering' = 'normal',
 ): Promise<void> {
   const { disk, directory, clusterName, nodeId } = node;
   const { index, term, state } = initial;
@@ -147,7 +154,7 @@ export async function buildDataDirectory(
   await writeSnapshotFile(disk, join(snapshots, snapshotName(index, term)), head, (write) => writeState(state, write));
   await createLog(node, initial);
   const { clusterId, voters } = configuration;
-  await meta.persist({ logCreated: true, lifecycle: 'normal', clusterId, onlyVoter: voters.length === 1 });
+  await meta.persist({ logCreated: true, lifecycle, clusterId, onlyVoter: voters.length === 1 });
 }
 
 async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: InitialState): Promise<void> {

@@ -120,7 +120,7 @@ export async function volumesNotMounted(use: (cluster: Cluster) => void): Promis
   await serves(cluster, [1, 3], 'of the second history');
 }
 
-/** Nodes restored from two backups form two different clusters. An empty node joins only one of them. */
+/** Nodes restored from two backups refuse each other. An empty node joins one of them, and only that one serves. */
 export async function mixedBackups(use: (cluster: Cluster) => void): Promise<void> {
   const source = await startCluster({ nodes: 1, inProcess: true });
   const backups = ['first', 'second'].map((name) => join(source.folder, `${name}.snapshot`));
@@ -144,11 +144,10 @@ export async function mixedBackups(use: (cluster: Cluster) => void): Promise<voi
   const refusals = () =>
     cluster.lines().filter((line) => line.includes('PEER_REFUSED') && ids.every((id) => line.includes(id)));
   await until('a refusal', async () => (refusals().length > 0 ? true : undefined));
-  expect(await valuesAt(cluster, 1, 'which')).toEqual(['first']);
-  expect(await valuesAt(cluster, 2, 'which')).toEqual(['second']);
   await cluster.start(3);
   await cluster.serving(3);
   const joined = await idOf(cluster, 3);
   expect(ids).toContain(joined);
   expect(await valuesAt(cluster, 3, 'which')).toEqual([joined === ids[0] ? 'first' : 'second']);
+  expect(await cluster.status(joined === ids[0] ? 2 : 1)).toMatchObject({ leader: 0 });
 }

@@ -112,7 +112,8 @@ function describeRecoveryPlan(config: Config, id: number, { copy, examination, n
     `  the log ends with entry ${copy.index} of term ${copy.term}; entries up to ${committed} are known to be committed`,
   ];
   for (const { fault } of findings) if (fault !== null) lines.push(`  problem: ${fault.message}`);
-  if (meta !== null && meta.lifecycle !== 'normal') {
+  // A sole voter without a vote is a restored node that waits for its members.
+  if (meta !== null && meta.lifecycle !== 'normal' && meta.onlyVoter !== true) {
     lines.push('  the node had lost data and was recovering: another node is probably more up to date');
   }
   lines.push(

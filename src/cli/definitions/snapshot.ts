@@ -41,7 +41,7 @@ export function addSnapshotCommands(program: Command): void {
     .summary('create a new cluster from a backup')
     .description(
       'Restores a backup into the empty data directory of one node. When you then start all nodes, that node replicates the data ' +
-        'to the others and promotes them to voters. The new cluster may differ from the original in its nodes and size.',
+        'to the others and promotes them to voters. It serves once a majority has joined. The new cluster may differ from the original in its nodes and size.',
     )
     .argument('<file>', 'a file written by `raftkv snapshot save`; - for standard input')
     .option('--id <number>', 'the node to restore to (default: the one with the lowest id)', parseId)

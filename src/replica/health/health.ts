@@ -16,6 +16,12 @@ import { Component } from '../component.ts';
 import type { InitialCluster, ReplicaContext } from '../context.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
 import type { ConnectedPeers } from '../membership/peer-selection.ts';
+import {
+  describeAbsentMembers,
+  describeRestoreWait,
+  ownInvitation,
+  RESTORE_WAIT_REMEDY,
+} from '../membership/restored-node.ts';
 import type { Loop } from '../node-loop.ts';
 import { isKeptAtLowLevel } from '../writes/low-level.ts';
 import { recoverySteps } from './recovery-steps.ts';
@@ -80,11 +86,21 @@ export class HealthReporter extends Component {
     const { nodeListConflict, waitingReason } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
     const isolationReason =
-      nodeListConflict === '' ? foreign?.text || waitingReason : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
+      nodeListConflict === ''
+        ? this.#restoreWait || foreign?.text || waitingReason
+        : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
     const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
     const isLeaderless = this.core.leader === NO_NODE;
     if (problem !== '') return problem;
     return (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference || this.#lowLevel;
+  }
+
+  /** Describes a restored node that lacks its majority, with the causes and the remedy, or is empty. */
+  get #restoreWait(): string {
+    const wait = describeRestoreWait(this.core, this.#connectedPeers.lifecycles);
+    if (wait === '') return '';
+    const absent = describeAbsentMembers(this.core, this.context);
+    return `${wait}${absent === '' ? '' : `; ${absent}`}. ${RESTORE_WAIT_REMEDY}`;
   }
 
   /** Describes a leader that stays below the base level, or is empty. */
@@ -158,6 +174,8 @@ export class HealthReporter extends Component {
     // Each reconnect detects the divergence again. Keep the logged state in between so that it is logged only once.
     const difference = this.#logDifference;
     if (difference !== '') this.#logOnce('error', { code: 'DIVERGED', remedy: LOG_MISMATCH_REMEDY }, difference);
+    const restoreWait = ownInvitation(core) === null ? '' : describeRestoreWait(core, this.#connectedPeers.lifecycles);
+    this.#logOnce('warn', { remedy: RESTORE_WAIT_REMEDY }, restoreWait);
     this.#logOnce('warn', { remedy: `raftkv member update ${core.id}` }, this.#addressMismatch);
     this.#logOnce('warn', { remedy: 'raftkv upgrade finish' }, this.#lowLevel);
   }

@@ -23,6 +23,7 @@ import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import { newDirectoryId } from './new-ids.ts';
 import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
+import { invitationIn, isWaitingForMembers, ownInvitation } from './restored-node.ts';
 
 interface Collaborators {
   readonly connectedPeers: ConnectedPeers;
@@ -38,6 +39,8 @@ interface Collaborators {
  *
  *   uninitialized ── first configuration created or received (`Bootstrap`) ──▶ normal
  *        └── message from an existing cluster's leader ──▶ recovering ── in a committed configuration ──▶ normal
+ *
+ * A restored node starts as recovering, and its invitation takes the place of a leader's message (`restored-node.ts`).
  */
 export class Membership extends Component<ContextWithMutable<'transport'>> {
   readonly #connectedPeers: ConnectedPeers;
@@ -49,6 +52,8 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   /** The value of `meta.onlyVoter`, including pending writes. Null if it has never been recorded. */
   #onlyVoter = this.context.meta.onlyVoter;
   #announcedAtMs = 0;
+  /** Whether a committed configuration lists this directory, but the transition to normal has not begun. */
+  #isEligibilityDue = false;
 
   constructor(
     context: ContextWithMutable<'transport'>,
@@ -79,7 +84,9 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
 
   receive(peer: NodeId, message: LifecycleMessage): void {
     this.#connectedPeers.receive(peer, message);
+    this.#acceptInvitation(peer, message);
     this.#bootstrapIfReady();
+    this.#becomeEligibleIfDue();
     this.#peers.sendMembers(peer);
   }
 
@@ -88,6 +95,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.context.timing.electionTimeoutMs;
     if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announceLifecycle();
     this.#bootstrapIfReady();
+    this.#becomeEligibleIfDue();
   }
 
   #announceLifecycle(): void {
@@ -106,7 +114,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     const { term, log, eligibility } = this.core;
     const { lifecycle, directoryId } = eligibility;
     if (lifecycle === 'uninitialized' && (this.#bootstrap.isDelayingAnnouncement || this.#hasChosenCluster)) return;
-    const first = term === 0 && log.lastIndex === 0 ? this.context.meta.first : null;
+    const first = term === 0 && log.lastIndex === 0 ? this.context.meta.first : ownInvitation(this.core);
     const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.#bootstrap.knownNodes, first } as const;
     for (const peer of peers) sendMessage(this.context, peer, message);
   }
@@ -122,6 +130,14 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     return false;
   }
 
+  /** Joins the cluster of a restored node that lists this one, unless this directory has a cluster. */
+  #acceptInvitation(peer: NodeId, message: LifecycleMessage): void {
+    if (this.context.meta.clusterId !== NO_CLUSTER || this.#hasChosenCluster) return;
+    const clusterId = this.#connectedPeers.clusterIds.get(peer) ?? NO_CLUSTER;
+    if (clusterId !== NO_CLUSTER && invitationIn(message)?.learners.includes(this.core.id))
+      this.#joinCluster(clusterId);
+  }
+
   /** Initializes this directory as a founding member once `Bootstrap` has chosen a first configuration. */
   #bootstrapIfReady(): void {
     if (this.core.eligibility.lifecycle !== 'uninitialized' || this.#hasChosenCluster) return;
@@ -134,8 +150,9 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * Joins an existing cluster whose leader has contacted this node. The directory gets a new id. Otherwise a copy made
-   * before joining could be mistaken for the directory that has since voted and acknowledged entries.
+   * Joins an existing cluster whose leader or restored node has contacted this node. The directory gets a new id.
+   * Otherwise a copy made before joining could be mistaken for the directory that has since voted and acknowledged
+   * entries.
    */
   #joinCluster(clusterId: ClusterId): void {
     this.context.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
@@ -144,8 +161,15 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.#persistTransition({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
 
-  /** Makes this node eligible to vote, now that a committed configuration contains its directory id. */
+  /** Call once a committed configuration contains this node's directory id. */
   onRecovered(): void {
+    this.#isEligibilityDue = true;
+    this.#becomeEligibleIfDue();
+  }
+
+  #becomeEligibleIfDue(): void {
+    if (!this.#isEligibilityDue || isWaitingForMembers(this.core, this.#connectedPeers.lifecycles)) return;
+    this.#isEligibilityDue = false;
     const change = { lifecycle: 'normal', directoryId: this.core.eligibility.directoryId } as const;
     this.context.logger.info(
       { directoryId: change.directoryId },

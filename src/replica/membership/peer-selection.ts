@@ -10,6 +10,7 @@ import { Component, type PeerHello } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
 import type { LifecycleMessage, MembersUpdate } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
+import { invitationIn } from './restored-node.ts';
 
 /**
  * After this many election timeouts without a leader, a member also dials the nodes in its configuration file. This is
@@ -155,9 +156,9 @@ export class ConnectedPeers extends Component {
   /** Returns the connected peers whose lifecycle messages show that they have lost data. */
   nodesWithDataLoss(): ReadonlySet<NodeId> {
     // An empty directory whose id is not the configured one means that the node's original data is gone.
-    const hasLostData = ([id, { lifecycle, directoryId }]: [NodeId, LifecycleMessage]) =>
-      lifecycle === 'recovering' ||
-      (lifecycle === 'uninitialized' && configuredDirectoryIdOf(this.core, id) !== directoryId);
+    const hasLostData = ([id, message]: [NodeId, LifecycleMessage]) =>
+      (message.lifecycle === 'recovering' && invitationIn(message) === null) ||
+      (message.lifecycle === 'uninitialized' && configuredDirectoryIdOf(this.core, id) !== message.directoryId);
     return new Set([...this.lifecycles].filter(hasLostData).map(([id]) => id));
   }
 }

@@ -33,7 +33,7 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   const nextSteps =
     others.length === 0
       ? 'Start the node.'
-      : `Do not restore on the other nodes: each would become a separate cluster.\nStart all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} replicates the data to them and promotes them to voters.`;
+      : `Do not restore on the other nodes: a restored node cannot join another.\nStart all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} serves once a majority has joined, replicates the data to them and promotes them to voters.`;
   const what = `${formatCountWithNoun(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
     `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
@@ -48,7 +48,11 @@ function restoreNode(config: Config, id: number, { head, state }: LoadedBackup):
     checkEmpty(directory);
     const node = bootstrapSettings(config, id, disk);
     const { result } = await replaceData(disk, directory, (stagingDirectory) =>
-      bootstrapCluster({ index, term, currentTerm: term, state }, { ...node, directory: stagingDirectory }),
+      bootstrapCluster(
+        { index, term, currentTerm: term, state },
+        { ...node, directory: stagingDirectory },
+        'withMajority',
+      ),
     );
     return result;
   });
