@@ -152,10 +152,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     if (disableTouch || disableTTL || item === null) return null;
     const ms = lifetimeMs(withRenewedCookie(data));
     if (read.endMs - Date.now() >= ms / 2) return null;
-    const renewal = renewalOf(data, ms);
+    const newTtl = renewalOf(data, ms);
     return async () => {
       const startMs = Date.now();
-      if (await items.renew(id, item, renewal).catch(() => false)) read.endMs = startMs + ms;
+      if (await items.renew(id, item, newTtl).catch(() => false)) read.endMs = startMs + ms;
     };
   }
 

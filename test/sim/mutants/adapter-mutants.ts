@@ -150,7 +150,7 @@ export const adapterMutants: readonly Mutant[] = [
     name: 'keyv-clears-nested-namespace',
     fault: "clears every item whose name starts with the Keyv's namespace, whoever has written it",
     file: 'adapters/keyv-items.ts',
-    find: 'prefixLength === namePrefix.length',
+    find: 'owner === namePrefix.length',
     replace: 'true',
     test: 'test/adapters/keyv.test.ts',
   },
