@@ -23,6 +23,8 @@ export interface RecoveryAdvice {
 /** Returns null unless voters have lost data and no majority is intact. */
 export function findRecoveryAdvice(config: Config, { reports, voters, leader }: ClusterState): RecoveryAdvice | null {
   const replicas = reports.flatMap(({ node, response }) => (voters.includes(node.id) && response?.replica) || []);
+  // A sole voter without a vote is a restored node that waits for its members, and says so itself.
+  if (replicas.some((replica) => replica.voters.length === 1 && replica.voters[0] === replica.nodeId)) return null;
   const lost = replicas.filter(({ lifecycle }) => lifecycle !== 'normal').map(({ nodeId }) => nodeId);
   // The nodes of a new cluster have no data either.
   const hasRun = replicas.some(({ lifecycle, term }) => lifecycle === 'recovering' || term > 0);
