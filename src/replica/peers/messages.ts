@@ -27,7 +27,10 @@ export interface LifecycleMessage {
   readonly directoryId: number;
   /** The sender's initial members and the unknown nodes that have contacted it, sorted by id; see `Bootstrap`. */
   readonly nodes: readonly NodeId[];
-  /** The first configuration of the sender's cluster. Included only while the sender is in term 0 with an empty log. */
+  /**
+   * The first configuration of the sender's cluster. Included only while the sender is in term 0 with an empty log, or
+   * is a restored node that waits for its members.
+   */
   readonly first: Configuration | null;
 }
 
