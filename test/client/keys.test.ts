@@ -108,6 +108,27 @@ describe('getMany of keys with spaces', () => {
     const keys = Array.from({ length: 200 }, (_, i) => `city ${i}`);
     expect([...(await store.getMany(keys))]).toEqual(keys.map((key) => [key, 'x']));
   });
+
+  it('tests a node only once for long lines, and still reads after a rollback to 2.0.0', async () => {
+    let isRolledBack = false;
+    const lists: ('long' | 'short')[] = [];
+    const node = await fakeNode((socket, text) => {
+      for (const line of text.trimEnd().split('\r\n')) {
+        if (line.startsWith('list')) lists.push(line.length > 2048 ? 'long' : 'short');
+        if (!isRolledBack) socket.write('EN\r\n');
+        else if (line.length > 2048) socket.destroy();
+        else socket.write(line.startsWith('list') ? 'CLIENT_ERROR invalid flag\r\n' : 'VA 1 f0 t-1 c1\r\nx\r\n');
+      }
+    });
+    const store = connectPatiently({ nodes: [node.address] });
+    onTestFinished(() => store.close());
+    const keys = Array.from({ length: 200 }, (_, i) => `city ${i}`);
+    for (let call = 0; call < 2; call++) await store.getMany(keys);
+    expect(lists.splice(0)).toEqual(['short', 'long', 'long']);
+    isRolledBack = true;
+    for (let call = 0; call < 2; call++) expect((await store.getMany(keys)).size).toBe(200);
+    expect(lists).toEqual(['long', 'short', 'short']);
+  });
 });
 
 it('rejects a key with spaces in a transaction or lock, even if the item exists', async () => {
