@@ -6,7 +6,7 @@ import { UINT64_MAX } from './arguments.ts';
 import { ttlToExptime } from './items.ts';
 import { failureError } from './nodes/outcomes.ts';
 
-export interface Bounds {
+interface Bounds {
   /** Without one, a decrease stops at 0. */
   readonly min: bigint | undefined;
   readonly max: bigint;
