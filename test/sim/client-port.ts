@@ -2,22 +2,15 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
-import { type Credential, createCredentials } from '../../src/server/access/credentials.ts';
-import type { Permissions } from '../../src/server/access/grants.ts';
 import { createConnectionHost } from '../../src/server/clients/client-port.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
+import type { ClientPortOptions } from '../../src/server/clients/connection-host.ts';
 import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
-import type { AdvertisedMembers } from '../../src/server/protocols/protocols.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
 
-/** The content of `authFile`, with one character per byte, and of `permissionsFile`. */
-export interface Access {
-  readonly logins: readonly Credential[];
-  readonly permissions: Permissions | null;
-  /** What the node tells the clients about its cluster. */
-  readonly notice?: { readonly cluster: string; members(): AdvertisedMembers };
-}
+/** Who may log in, and what the node tells the clients about its cluster. */
+type PortAccess = Pick<ClientPortOptions, 'credentials' | 'access' | 'cluster' | 'members'>;
 
 /** A connection in the listen backlog. That of a flood is only a function, which is called when it is accepted. */
 type PendingConnection = NodeSocket | (() => void);
@@ -27,7 +20,6 @@ export interface SimClientPort {
   accept(socket: NodeSocket): void;
   /** Like `accept`, for the HTTP port, which takes one connection per iteration from its backlog. */
   acceptHttp(connection: PendingConnection): void;
-  reload(access: Access): void;
   /** See `ClientPort`. */
   setLeaving(isLeaving: boolean): void;
   /**
@@ -41,19 +33,18 @@ export function openSimClientPort(
   clock: Clock,
   replica: Replica,
   limitOverrides: Partial<ClientLimits>,
-  access: Access | null,
+  access: PortAccess,
   activeMs = () => 0,
   hasHttp = false,
 ): SimClientPort {
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...limitOverrides };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
-  const credentials = access && createCredentials(access.logins, access.permissions);
-  const host = createConnectionHost(
-    { ...port, ...access?.notice, clock, replica, credentials, activeMs },
-    limits,
-    clients,
-  );
+  const host = createConnectionHost({ ...port, ...access, clock, replica, activeMs }, limits, clients);
+  access.credentials?.onGrantsChanged(() => {
+    host.quotas.configure(access.credentials?.permissions ?? null);
+    for (const connection of [...clients]) connection.reauthorize();
+  });
   if (hasHttp) host.readProgress.start();
   const backlog: PendingConnection[] = [];
   const acceptNext = () => {
@@ -71,11 +62,6 @@ export function openSimClientPort(
       const socket = typeof connection === 'function' ? null : connection.pause();
       if (backlog.length > limits.backlogMax) socket?.destroy();
       else if (backlog.push(connection) === 1) acceptNext();
-    },
-    reload({ logins, permissions }) {
-      credentials?.replace(logins, permissions);
-      host.quotas.configure(permissions);
-      for (const connection of [...clients]) connection.reauthorize();
     },
     accept(socket) {
       clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));

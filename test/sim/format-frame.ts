@@ -13,6 +13,7 @@ export function formatFrame(frame: Buffer, from: number, to: number): string {
       if (last !== undefined) fields.push(`entries ${entries[0]?.index}..${last.index}@${last.term}`);
     } else if (name === 'body') fields.push((value as Buffer).toString());
     else if (name === 'bytes') fields.push(`${(value as Buffer).length} bytes`);
+    else if (name === 'reference') fields.push(`${name} ${JSON.stringify(value)}`);
     else fields.push(`${name} ${String(value)}`);
   }
   return `${message.kind} ${fields.join(' ')}`;

@@ -10,17 +10,17 @@ import { Summary } from './summary.ts';
 import { temporaryFolder } from './temporary-folder.ts';
 import { runSeeds } from './workers.ts';
 
-/**
- * The simulator's command line.
- *
- * npm run sim -- --seeds 1000 [--from N] [--minutes M] [--jobs J]     runs many seeds on all cores
- * npm run sim -- --seed S [--trace]                                   reruns one seed, optionally with a trace
- *
- * With `--applications`, it runs applications that use the client library (applications/run.ts).
- * With `--retries`, it runs HTTP clients that retry with request IDs (retries/run.ts).
- * With `--mixed`, nodes run two versions: the current source and the next release (test/releases/next.ts).
- * `--stop-early` stops at the first failure, and `--json` makes the last line machine-readable.
- */
+const HELP = `Runs clusters on simulated disks, networks and clocks, with injected faults.
+
+  npm run sim -- --seeds 1000 [--from N] [--minutes M] [--jobs J]   runs many seeds on all cores
+  npm run sim -- --seed S [--trace]                                 reruns one seed, optionally with a trace
+
+  --applications   runs applications that use the client library (test/sim/applications/run.ts)
+  --retries        runs HTTP clients that retry with request IDs (test/sim/retries/run.ts)
+  --mixed          runs two versions: the current source and the next release (test/releases/next.ts)
+  --stop-early     stops at the first failure
+  --json           makes the last line machine-readable`;
+
 const { values: options } = parseArgs({
   options: {
     seeds: { type: 'string', default: '1000' },
@@ -34,8 +34,13 @@ const { values: options } = parseArgs({
     mixed: { type: 'boolean', default: false },
     'stop-early': { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
+    help: { type: 'boolean', default: false },
   },
 });
+if (options.help) {
+  console.log(HELP);
+  process.exit(0);
+}
 
 const PROGRESS_INTERVAL_MS = 5000;
 const FAILURES_SHOWN_MAX = 10;

@@ -12,7 +12,7 @@ import type { World } from './world.ts';
  * Simulates peer connections with the guarantees of `Transport`: frames arrive complete, once and in order, or the
  * connection breaks. As with TCP, a partitioned direction holds the data until the partition heals or the connection
  * times out. On a lossy network, connections break often. Such a network also duplicates and reorders frames, because
- * Raft must tolerate that; proposals are exempt, because they rely on the guarantees.
+ * Raft must tolerate that; proposals and the messages about access are exempt, because they rely on the guarantees.
  *
  *   send ─▶ chunk (what one callback sends) ─ delay ─▶ partitioned? held : onFrame … of the other side, in one callback
  *
@@ -46,6 +46,10 @@ export interface BulkOptions extends Losses {
 
 /** How soon a node redials after it was refused as unknown (`TransportLimits.refusedRedialMs`). */
 const REFUSED_REDIAL_MS = 800;
+
+const EXACTLY_ONCE_CODES = (['proposal', 'accessReport', 'accessAgreement'] as const).map(
+  (kind) => MESSAGE_KIND_CODES[kind],
+);
 
 export class Network {
   lossy = true;
@@ -298,7 +302,7 @@ export class Network {
     if (side.bytesInFlight > this.#options.bufferBytesMax) return false;
     side.bytesInFlight += bytes.length;
     const frame = { bytes, parts };
-    const needsExactlyOnce = channel === 'main' && bytes[0] === MESSAGE_KIND_CODES.proposal;
+    const needsExactlyOnce = channel === 'main' && EXACTLY_ONCE_CODES.includes(bytes.readUInt8(0));
     const last = open.get(peer);
     if (last !== undefined && last.event === this.#world.events && last.chunk.needsExactlyOnce === needsExactlyOnce) {
       last.chunk.frames.push(frame);

@@ -5,13 +5,14 @@ import type { NodeAddress, NodeId } from '../../src/raft/state/types.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
 import type { InitialCluster } from '../../src/replica/context.ts';
 import type { ReplicaView } from '../../src/replica/observer.ts';
+import type { ClusterAccess } from '../../src/server/access/cluster-access.ts';
 import { flipBitOfValue } from '../support/corrupted-item.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Random } from '../support/random.ts';
 import { type Binary, newer, older } from './binaries.ts';
 import { CheckedReads } from './checked-reads.ts';
 import type { ClusterChecks } from './checks.ts';
-import type { Access, SimClientPort } from './client-port.ts';
+import type { SimClientPort } from './client-port.ts';
 import { SimDisk } from './disk.ts';
 import { isCorruption, isDiskFailure, isFull } from './fatal-errors.ts';
 import { describe, Incarnation } from './incarnation.ts';
@@ -19,7 +20,7 @@ import type { Network } from './network.ts';
 import { ObservedReplica } from './observed-replica.ts';
 import type { Plan } from './plan.ts';
 import { type ClientSide, NodeSocket } from './socket.ts';
-import { LOGINS, loginOf, skippingLoginReply, userOf } from './users.ts';
+import { type Access, LOGINS, loginOf, skippingLoginReply, toAccessFiles, userOf } from './users.ts';
 import type { World } from './world.ts';
 
 /**
@@ -34,6 +35,7 @@ interface Running {
   readonly replica: NodeReplica;
   readonly view: ReplicaView;
   readonly clientPort: SimClientPort;
+  readonly access: ClusterAccess;
   readonly close: () => Promise<void>;
 }
 
@@ -84,8 +86,10 @@ export class SimNode {
   #wallOffsetMs = WALL_START_MS;
   #sockets: NodeSocket[] = [];
   #nextPort = 1;
-  /** The users and permissions of a run whose clients log in by themselves. */
-  #access: Access | null = null;
+  /** Null if the node has no `authFile`. */
+  #files: Access | null;
+  /** Whether `connect` logs the client in. */
+  #logsClientsIn: boolean;
 
   constructor(id: number, world: World, plan: Plan, random: Random, network: Network, checks: ClusterChecks) {
     this.id = id;
@@ -96,6 +100,8 @@ export class SimNode {
     this.#checks = checks;
     this.#wallOffsetMs += random.between(-plan.clockSkewMs, plan.clockSkewMs);
     this.disk = new SimDisk(random.fork(2), plan.disk);
+    this.#files = plan.hasLogins ? { logins: LOGINS, permissions: null } : null;
+    this.#logsClientsIn = plan.hasLogins;
     this.isSpare = plan.spareIds.includes(id);
     this.isProvisioned = !this.isSpare;
     this.binary = older !== null && plan.upgrade?.older.includes(id) === true ? older : newer;
@@ -272,9 +278,10 @@ export class SimNode {
     this.#diskAtStartup = this.binary === older ? this.disk.memory.clone() : null;
     this.#world.trace(() => `${this.id}: starts${this.binary === older ? ' the older version' : ''}`);
     this.#world.hash(this.id);
+    const files = this.#files;
     incarnation.call(() => {
       this.#assemble(incarnation).then(
-        (running) => this.#started(incarnation, running),
+        (running) => this.#started(incarnation, running, files),
         (error: unknown) => this.#fatal(incarnation, error),
       );
     });
@@ -339,23 +346,38 @@ export class SimNode {
     });
   }
 
+  /** Like `replaceFiles`, for a run whose clients log in by themselves. */
+  setAccess(files: Access): void {
+    this.#logsClientsIn = false;
+    this.replaceFiles(files);
+  }
+
   /** Replaces the node's `authFile` and `permissionsFile`, and makes it reload them. */
-  setAccess(access: Access): void {
-    this.#access = access;
-    this.incarnation?.post(0, () => this.running?.clientPort.reload(access));
+  replaceFiles(files: Access): void {
+    this.#files = files;
+    this.incarnation?.post(0, () => this.#reloadFiles());
+  }
+
+  /** Turning passwords on needs a restart. */
+  #reloadFiles(): void {
+    const access = this.running?.access;
+    if (access?.credentials && this.#files !== null) access.reload(toAccessFiles(this.#files));
   }
 
   /** A client's connection; null if the port is closed. With logins, it is logged in as the user of `clientId`. */
   connect(client: ClientSide, clientId = 0): NodeSocket | null {
+    if (!this.#logsClientsIn) return this.connectWithoutLogin(client);
+    const socket = this.connectWithoutLogin(skippingLoginReply(client));
+    socket?.send(loginOf(userOf(clientId)));
+    return socket;
+  }
+
+  connectWithoutLogin(client: ClientSide): NodeSocket | null {
     const { incarnation, running } = this;
     if (incarnation === null || running === null) return null;
-    const { sockets } = this.#plan;
-    const hasLogins = this.#plan.hasLogins && this.#access === null;
-    const side = hasLogins ? skippingLoginReply(client) : client;
-    const socket = new NodeSocket(incarnation, this.#random, sockets, side, this.#nextPort++);
+    const socket = new NodeSocket(incarnation, this.#random, this.#plan.sockets, client, this.#nextPort++);
     this.#sockets.push(socket);
     incarnation.post(0, () => running.clientPort.accept(socket));
-    if (hasLogins) socket.send(loginOf(userOf(clientId)));
     return socket;
   }
 
@@ -388,7 +410,8 @@ export class SimNode {
     });
     observer.isStateChecked = !this.#isMemoryCorrupted;
     this.#observer = observer;
-    const { openReplica, openSimClientPort, attachTracers, StallDetector } = incarnation.binary;
+    const { openReplica, openSimClientPort, attachTracers, ClusterAccess, StallDetector } = incarnation.binary;
+    const access = new ClusterAccess(this.id, this.#files && toAccessFiles(this.#files), silentLogger);
     const stalls = new StallDetector({ clock: incarnation.clock, logger: silentLogger, cpuMs: () => 0 });
     const { replica, close } = await openReplica({
       nodeId: this.id,
@@ -401,6 +424,7 @@ export class SimNode {
       clock: incarnation.clock,
       wasBusy: () => this.isBusy,
       isLagging: () => stalls.isLagging,
+      access,
       mayAct: () => true,
       random: () => random.next(),
       logger: silentLogger,
@@ -411,16 +435,17 @@ export class SimNode {
       onRemoved: () => this.#removed(incarnation),
       onLeaderChanged: (leader, term) => this.#world.trace(() => `${this.id}: sees leader ${leader} of term ${term}`),
     });
+    access.replica = replica.access;
     attachTracers(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, smallWriteBytesMax, ...inParts, ...this.#plan.window, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
-    const access = this.#access ?? (this.#plan.hasLogins ? { logins: LOGINS, permissions: null } : null);
+    const portAccess = { ...this.#files?.notice, credentials: access.credentials, access };
     const activeMs = () => incarnation.pausedMs;
-    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, access, activeMs, this.hasHttp);
+    const clientPort = openSimClientPort(incarnation.clock, reads, clientLimits, portAccess, activeMs, this.hasHttp);
     stalls.start();
-    return { replica, view: observer.view, clientPort, close };
+    return { replica, view: observer.view, clientPort, access, close };
   }
 
   /** Checks that, however a node died, its next start does not report corruption on an intact disk. */
@@ -432,9 +457,10 @@ export class SimNode {
     this.#world.fail('no false corruption reports', message);
   }
 
-  #started(incarnation: Incarnation, running: Running): void {
+  #started(incarnation: Incarnation, running: Running, filesAtStartup: Access | null): void {
     if (this.incarnation !== incarnation) return;
     this.running = running;
+    if (this.#files !== filesAtStartup) this.#reloadFiles();
     this.#world.trace(() => {
       const { term, log, eligibility } = running.replica.core;
       const { lifecycle, directoryId } = eligibility;

@@ -4,6 +4,7 @@
  */
 import type { WriteCommand } from '../../../src/kv/operations/operations.ts';
 import type { ReadCompletion, WriteCompletion } from '../../../src/replica/replica.ts';
+import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import type { Random } from '../../support/random.ts';
 import { passwordOf, permissionsOf } from '../../support/users.ts';
@@ -41,14 +42,13 @@ export function startService(world: World, random: Random, settings: Settings): 
     new Incarnation(world, id, newer, WALL_START_MS, { drift: 0, random, iterationMs: 0.05 });
   const process = start(0);
   const replica = new DelayedReplica(process, settings);
-  const accessWith = (write: string[]) => ({
-    logins: [LOGIN],
-    permissions: permissionsOf({ [LOGIN.user]: { read: [''], write } }, true, settings.quotas),
-    notice: { cluster: 'simulated', members: () => ({ index: 1, addresses: [] }) },
-  });
-  const port = openSimClientPort(process.clock, replica, { itemBytesMax: settings.itemBytesMax }, accessWith(['']));
+  const permissionsWith = (write: string[]) =>
+    permissionsOf({ [LOGIN.user]: { read: [''], write } }, true, settings.quotas);
+  const credentials = createCredentials([LOGIN], permissionsWith(['']));
+  const access = { credentials, cluster: 'simulated', members: () => ({ index: 1, addresses: [] }) };
+  const port = openSimClientPort(process.clock, replica, { itemBytesMax: settings.itemBytesMax }, access);
   const frontendOf = (id: number) => new Frontend(start(id), port, random);
-  const grantWrites = (prefixes: string[]) => port.reload(accessWith(prefixes));
+  const grantWrites = (prefixes: string[]) => credentials.replace([LOGIN], permissionsWith(prefixes));
   return { replica, nodes: [1, 2, 3].map(frontendOf), direct: frontendOf(4), grantWrites };
 }
 
