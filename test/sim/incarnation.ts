@@ -107,6 +107,11 @@ export class Incarnation {
     return this.alive;
   }
 
+  /** How long the current pause has lasted by the process's own clock; 0 while it runs. */
+  get currentPauseMs(): number {
+    return this.paused ? (this.nowMs - this.#pausedAtMs) * (1 + this.#options.drift) : 0;
+  }
+
   pause(): void {
     if (!this.paused) this.#pausedAtMs = this.nowMs;
     this.paused = true;

@@ -174,6 +174,17 @@ export class Network {
     return port.main.connections.get(to)?.remoteSideOf(port).port.incarnation.binary ?? null;
   }
 
+  /** The main connection, as far as `from` knows. */
+  connectionOf(from: number, to: number): PeerConnection | undefined {
+    return this.#ports.get(from)?.main.connections.get(to);
+  }
+
+  /** When the last frame that is in flight on a main connection is due. */
+  get lastArrivalMs(): number {
+    const connections = [...this.#ports.values()].flatMap(({ main }) => [...main.connections.values()]);
+    return Math.max(0, ...connections.flatMap(({ sides }) => sides.map(({ lastArrivalMs }) => lastArrivalMs)));
+  }
+
   /** Whether `from` has a new connection to `to` whose handshake it has yet to complete. */
   isConnecting(from: number, to: number): boolean {
     const port = this.#ports.get(from);

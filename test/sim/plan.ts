@@ -107,6 +107,8 @@ export interface Plan {
   readonly upgrade: UpgradePlan | null;
   /** Whether clients log in, as several users. */
   readonly hasLogins: boolean;
+  /** Whether an operator withdraws and adds logins and grants (access/). */
+  readonly changesAccess: boolean;
   /** A session limit so low that clients evict each other's sessions; null for the real limit. */
   readonly sessionsMax: number | null;
   /** The average time between two faults. */
@@ -178,6 +180,7 @@ const MISCONFIGURATION_SHARE = 0.1;
 /** Latency probes change a run's random sequence, so they are rare among the seeds that catch known planted bugs. */
 const RECORDED_SEED_MAX = 1300;
 const LOGINS_SHARE = 0.5;
+const ACCESS_CHANGES_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
 const DISK_ROLLBACK_SHARE = 0.3;
 const REQUESTS_PER_BURST = 2.3;
@@ -294,6 +297,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
     upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
     hasLogins,
+    changesAccess: hasLogins && sustainedFault === null && new Random(seed, 21).chance(ACCESS_CHANGES_SHARE),
     sessionsMax: new Random(seed, 31).pick([null, null, null, null, null, null, 1, 2, 4]),
     faultIntervalMs: electionTimeoutMs * random.pick([0.3, 1, 2, 4]),
     faultPhaseMs,

@@ -1,4 +1,7 @@
 import { Random } from '../support/random.ts';
+import { AccessChanges } from './access/changes.ts';
+import { AccessProbes } from './access/probes.ts';
+import { returnStaleMinority } from './access/stale-minority.ts';
 import { newer, older } from './binaries.ts';
 import { ClusterChecks } from './checks.ts';
 import { Client } from './clients.ts';
@@ -91,7 +94,10 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   const upgrades = new Upgrades(world, plan, new Random(seed, 12), nodes, network, checks);
   const parts = [operator, directories, upgrades, checks] as const;
   const faults = new Faults(world, plan, random.fork(3), nodes, network, ...parts, faultCounts);
+  const accessChanges = new AccessChanges(world, plan, new Random(seed, 22), nodes, network);
+  const accessProbes = new AccessProbes(world, plan, new Random(seed, 23), nodes, accessChanges);
 
+  if (plan.changesAccess) for (const part of [accessChanges, accessProbes]) part.begin();
   const { misconfiguration } = plan;
   for (const node of nodes)
     world.after(node.id === misconfiguration?.late ? misconfiguration.lateMs : 0, () => node.start());
@@ -119,11 +125,11 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   world.trace(() => 'the fault phase is over');
   faults.end();
   operator.watchConfigFiles();
-  for (const client of users) client.finish();
+  for (const client of [...users, accessChanges]) client.finish();
   // Check reads first: requests that were accepted earlier or lost in transit must complete without a new write.
   waitForService(world, plan, 'read', nodes, history, checks);
   waitForService(world, plan, 'write', nodes, history, checks);
-  for (const client of [...users, ...subscribers, lister]) client.end();
+  for (const client of [...users, ...subscribers, lister, accessProbes]) client.end();
   waitForHealth(world, plan, nodes, checks);
   const contextOf = (stream: number) => {
     const common = { world, plan, random: new Random(seed, stream), network, faults, directories, checks, history };
@@ -139,6 +145,15 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
     waitForHealth(world, plan, nodes, checks);
   }
   waitForLevel(world, plan, membersOf(nodes, checks));
+  if (plan.changesAccess && world.violation === null) {
+    const context = contextOf(24);
+    const onInjected = faultCounts.plan('returnStaleMinority');
+    if (returnStaleMinority(context, accessChanges, accessProbes)) onInjected();
+    accessProbes.end();
+    endScenario(context);
+    waitForService(world, plan, 'write', nodes, history, checks);
+    waitForHealth(world, plan, nodes, checks);
+  }
   if (plan.scenario !== null && world.violation === null) {
     const onInjected = faultCounts.plan(`scenario: ${plan.scenario}`);
     if (runScenario(plan.scenario, contextOf(7))) onInjected();
@@ -175,6 +190,8 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
       ...operator.counts,
       ...countsOf(checks, network),
       raisesDuringFaults,
+      accessChanges: accessChanges.completed,
+      withdrawnRequests: accessProbes.sentToStaleNodes,
       writesRefused: history.refused,
       transactions: ledger.committed,
     },

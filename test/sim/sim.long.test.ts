@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Plan } from './plan.ts';
+import type { RunResult } from './run-result.ts';
 import { SCENARIO_KINDS } from './scenario-kinds.ts';
 import { runChecked, runUntilInjected } from './seeds.ts';
 import { SUSTAINED_FAULT_KINDS } from './sustained-fault-kinds.ts';
@@ -20,6 +21,11 @@ describe('the simulator', () => {
   it('verifies that sessions are protected from other users during faults', async () => {
     const has = ({ hasLogins, faults }: Plan) => hasLogins && faults.includes('kill');
     await runUntilInjected('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
+  });
+
+  it('verifies that nodes with old files honor no withdrawn access', async () => {
+    const isProbed = ({ counts }: RunResult) => (counts['withdrawnRequests'] ?? 0) > 0;
+    await runUntilInjected('returnStaleMinority', ({ changesAccess }) => changesAccess, isProbed);
   });
 
   it('verifies that a cluster survives slow nodes amid other faults', async () => {

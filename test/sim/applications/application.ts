@@ -246,10 +246,14 @@ export class Application {
 
 export const WRAPPER_DELAY_MS_MAX = 5;
 
+/** A login works only once the nodes have agreed on it, so users are added before their applications start. */
+const UPCOMING_USERS = 10;
+
 export function startApplication(stage: Stage, name: string, onStarted: (application: Application) => void): void {
   const { world, cluster, random, applications } = stage;
   const process = new SimProcess(world, 100 + applications.length, random.fork(applications.length), cluster.nodes);
-  cluster.addUser(name);
+  const upcoming = Array.from({ length: UPCOMING_USERS }, (_, i) => `app${applications.length + 1 + i}`);
+  cluster.addUsers([name, ...upcoming]);
   process.call(() => {
     const application = new Application(stage, name, process);
     applications.push(application);

@@ -101,9 +101,12 @@ export class Cluster {
     socket?.halfClose();
   }
 
-  addUser(name: string): void {
-    this.grants[name] = { write: [''] };
-    this.passwords[name] = passwordOf(name);
+  /** Adds those that are missing. */
+  addUsers(names: readonly string[]): void {
+    for (const name of names) {
+      this.grants[name] ??= { write: [''] };
+      this.passwords[name] ??= passwordOf(name);
+    }
     this.reload();
   }
 

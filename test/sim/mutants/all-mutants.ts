@@ -30,6 +30,7 @@ import { snapshotMutants } from './snapshot-mutants.ts';
 import { storageMutants } from './storage-mutants.ts';
 import { transactionMutants } from './transaction-mutants.ts';
 import { undoMutants } from './undo-mutants.ts';
+import { withdrawalMutants } from './withdrawal-mutants.ts';
 
 export const allMutants: readonly Mutant[] = [
   ...raftMutants,
@@ -47,6 +48,7 @@ export const allMutants: readonly Mutant[] = [
   ...serverMutants,
   ...floodMutants,
   ...accessMutants,
+  ...withdrawalMutants,
   ...archiveMutants,
   ...clientMutants,
   ...callMutants,

@@ -102,6 +102,7 @@ export const subscriptionScripts: Scripts = {
     const { store, other, random } = s;
     s.stage.cluster.grants[s.app.name] = { write: [''], admin: 'full' };
     s.stage.cluster.reload();
+    await s.sleep(s.stage.cluster.roundTripMs);
     s.link.refusing = [random.pick(ALL_NODES)];
     const [controller, error] = [new AbortController(), new OwnError('the listener failed')];
     const seen: string[] = [];
