@@ -70,7 +70,10 @@ export class Ledger {
     this.#reads.push({ ...read, return: this.#world.nextTimestamp() });
   }
 
-  /** Checks the ledger against the final state, on which all nodes agree. */
+  /**
+   * Checks the ledger against the final state, on which all nodes agree. Trailing spaces are ignored, because `decr`
+   * pads a number only below a certain cluster level, which a run can reach at any time.
+   */
   check(machine: StateMachine): void {
     const committed = this.#finished.flatMap((finished) => this.#committedOf(finished, machine));
     this.committed = committed.length;
@@ -79,7 +82,7 @@ export class Ledger {
     const last = states.at(-1)?.items ?? new Map<string, Item>();
     for (const key of new Set(this.#finished.flatMap(({ commands }) => commands.map(({ key: name = '' }) => name)))) {
       const [expected, found] = [last.get(key), machine.get(key)];
-      if (expected?.value !== found?.value || expected?.cas !== found?.cas)
+      if (expected?.value.trimEnd() !== found?.value.trimEnd() || expected?.cas !== found?.cas)
         this.#fail('exactly once', `${key} is ${show(found)}, but replaying the transactions gives ${show(expected)}`);
     }
     for (const read of this.#reads) this.#checkRead(read, states);
@@ -129,9 +132,9 @@ export class Ledger {
     const matches = (state: State) => {
       const found = keys.flatMap((key) => {
         const item = state.items.get(key);
-        return item === undefined ? [] : [`${key} ${item.value} ${item.cas}`];
+        return item === undefined ? [] : [`${key} ${item.value.trimEnd()} ${item.cas}`];
       });
-      return found.join() === items.map(({ key, value, unique }) => `${key} ${value} ${unique}`).join();
+      return found.join() === items.map(({ key, value, unique }) => `${key} ${value.trimEnd()} ${unique}`).join();
     };
     if (possibleAt(call, returned, states).some(matches)) return;
     const seen = items.map(({ key, value, unique }) => `${key}=${value} (${unique})`).join(', ');
