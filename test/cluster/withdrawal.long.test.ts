@@ -125,7 +125,8 @@ it.each(['restore', 'recover'])('after a %s, the cluster honors the files that t
   // These bring back what the old cluster had withdrawn.
   copyFiles(cluster, [OPERATOR, ...ids], OLD_FILES);
   for (const id of way === 'restore' ? ids : [1, 2]) rmSync(cluster.directory(id), { recursive: true });
-  const args = way === 'restore' ? ['snapshot', 'restore', backup] : ['recover', '--force-new-cluster', '--id', '3'];
+  const args =
+    way === 'restore' ? ['snapshot', 'restore', backup] : ['recover', '--force-new-cluster', '--id', '3', '--yes'];
   expect(await cluster.command(...args)).toMatchObject({ code: 0 });
   if (way === 'recover') {
     await startNodes(cluster, [3]);

@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import { afterEach, expect, onTestFinished } from 'vitest';
 import { Opcode } from '../../src/memcached/binary-packets.ts';
 import { packet } from '../support/binary-packets.ts';
-import { type Cluster, createCluster, showLogOfFailure, until, untilAllVote } from '../support/cluster.ts';
+import { type Cluster, createCluster, showLogOfFailure, untilAllVote } from '../support/cluster.ts';
 import { PASSWORD, TLS_SETTINGS, USER } from '../support/secure-cluster.ts';
 import { TextClient } from '../support/text-client.ts';
 import { basicAuth, textLogin } from '../support/users.ts';
@@ -178,8 +178,10 @@ export type Absence = 'down' | 'paused' | 'partitioned';
 /** Changes the files of the `updated` nodes while the `stale` ones are absent, and lets those return. */
 export async function changeWithout(stale: readonly number[], updated: readonly number[], absence: Absence) {
   const [first = 0] = updated;
-  const opening = absence === 'down' ? [] : stale.flatMap((id) => WITHDRAWN.map((user) => openConnections(id, user)));
-  const connections = await Promise.all(opening);
+  const connections: Awaited<ReturnType<typeof openConnections>>[] = [];
+  // On a busy machine, a burst of all these handshakes would outlast the node's timeouts.
+  for (const id of absence === 'down' ? [] : stale)
+    for (const login of WITHDRAWN) connections.push(await openConnections(id, login));
   for (const id of stale) {
     if (absence === 'down') await cluster.kill(id);
     else if (absence === 'paused') cluster.pause(id);
@@ -212,7 +214,7 @@ export async function changeWithout(stale: readonly number[], updated: readonly 
 }
 
 export async function untilLeaderless(id: number): Promise<void> {
-  await until(`node ${id} to lose its leader`, async () => (await cluster.status(id))?.leader === 0 || undefined);
+  await expect.poll(() => metricsOf(id)).toContain('\nraftkv_has_leader 0\n');
 }
 
 /**
@@ -240,11 +242,12 @@ export async function expectWarnings(stale: readonly number[], advice = 'copy th
   if (stale.length === 0)
     return expect(await cluster.command('status', '--wait', '--strict')).toMatchObject({ code: 0 });
   expect(await cluster.command('status', '--wait')).toMatchObject({ code: 0 });
-  const { code, stdout } = await cluster.command('status', '--wait', '1', '--strict', '--json');
-  const problems: string[] = JSON.parse(stdout).healthProblems;
-  expect(code).toBe(1);
-  for (const id of stale) {
-    expect(problems).toContainEqual(expect.stringMatching(`node ${id} .*${advice}`));
+  const strictStatus = async () => {
+    const { code, stdout } = await cluster.command('status', '--wait', '1', '--strict', '--json');
+    return { code, problems: JSON.parse(stdout).healthProblems };
+  };
+  const warnings = stale.map((id) => expect.stringMatching(`node ${id} .*${advice}`));
+  await expect.poll(strictStatus).toEqual({ code: 1, problems: expect.arrayContaining(warnings) });
+  for (const id of stale)
     expect(cluster.lines()).toContainEqual(expect.stringMatching(`"node":${id},.*"ACCESS_FILES_DIFFER".*${advice}`));
-  }
 }
