@@ -9,7 +9,7 @@ import type { MetaWriter } from '../membership/membership.ts';
 import type { Loop } from '../node-loop.ts';
 import type { AccessMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
-import { ALL_RIGHTS, agreeOnRights, areSameRights, type Rights } from './rights.ts';
+import { ALL_RIGHTS, agreeOnRights, areSameRights, type Rights } from '../rights.ts';
 
 const NO_REFERENCE: ReferenceNodes = { term: 0, sequence: 0, ids: [] };
 

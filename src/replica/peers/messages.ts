@@ -2,7 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { LatencyReport } from '../../placement/slow-nodes.ts';
 import type { Configuration, HeartbeatReply, LifecycleStatus, Message, NodeId } from '../../raft/state/types.ts';
 import type { ReferenceNodes } from '../../storage/meta.ts';
-import type { Rights } from '../access/rights.ts';
+import type { Rights } from '../rights.ts';
 
 /**
  * The messages exchanged between peers; `wire.ts` defines their encoding. Sender and receiver are implied by the

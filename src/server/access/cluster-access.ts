@@ -1,5 +1,5 @@
 import type { Logger } from '../../base/logger.ts';
-import { ALL_RIGHTS, areSameRights, includesRight, type Rights, toRights } from '../../replica/access/rights.ts';
+import { ALL_RIGHTS, areSameRights, includesRight, type Rights, toRights } from '../../replica/rights.ts';
 import type { AccessSource } from '../../replica/context.ts';
 import type { ReplicaAccess } from '../../replica/replica.ts';
 import { ANONYMOUS, type Credential, type Credentials, createCredentials } from './credentials.ts';

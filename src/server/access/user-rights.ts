@@ -6,7 +6,7 @@
  *   user "NAME" read PREFIX, user "NAME" write PREFIX, user "NAME" flush, user "NAME" monitor, user "NAME" admin
  */
 import { scrypt } from 'node:crypto';
-import { commonRights, includesRight, type Rights } from '../../replica/access/rights.ts';
+import { commonRights, includesRight, type Rights } from '../../replica/rights.ts';
 import { ANONYMOUS, type Credential } from './credentials.ts';
 import { Grants, NO_PERMISSIONS, type Permissions } from './grants.ts';
 

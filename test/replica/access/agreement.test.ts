@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ALL_RIGHTS, type Rights } from '../../../src/replica/access/rights.ts';
+import { ALL_RIGHTS, type Rights } from '../../../src/replica/rights.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
 const OLD = ['kept', 'old'];

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { READ_TIMED_OUT } from '../../../src/memcached/reply-texts.ts';
-import { ALL_RIGHTS } from '../../../src/replica/access/rights.ts';
+import { ALL_RIGHTS } from '../../../src/replica/rights.ts';
 import type { ReadCompletion } from '../../../src/replica/replica.ts';
 import { ClusterAccess } from '../../../src/server/access/cluster-access.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';

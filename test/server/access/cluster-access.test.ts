@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { ALL_RIGHTS } from '../../../src/replica/access/rights.ts';
+import { ALL_RIGHTS } from '../../../src/replica/rights.ts';
 import { ClusterAccess } from '../../../src/server/access/cluster-access.ts';
 import { passwordOf, type UserTable } from '../../support/users.ts';
 import { filesOf, majorityWith } from './majority.ts';

@@ -1,5 +1,5 @@
 import { silentLogger } from '../../../src/base/logger.ts';
-import type { Rights } from '../../../src/replica/access/rights.ts';
+import type { Rights } from '../../../src/replica/rights.ts';
 import { type AccessFiles, ClusterAccess } from '../../../src/server/access/cluster-access.ts';
 import { loginsOf, permissionsOf, type UserTable } from '../../support/users.ts';
 

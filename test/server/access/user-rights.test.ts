@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ALL_RIGHTS, includesRight, toRights } from '../../../src/replica/access/rights.ts';
+import { ALL_RIGHTS, includesRight, toRights } from '../../../src/replica/rights.ts';
 import type { UserPermissions } from '../../../src/server/access/grants.ts';
 import { grantedRightsOf, loginRightOf, narrowGrants } from '../../../src/server/access/user-rights.ts';
 import { permissionsOf } from '../../support/users.ts';

@@ -5,14 +5,14 @@ export const withdrawalMutants: readonly Mutant[] = [
   {
     name: 'minority-keeps-right',
     fault: 'rounds half of the voters down, so that a minority keeps a right alive',
-    file: 'replica/access/rights.ts',
+    file: 'replica/rights.ts',
     find: 'Math.ceil(voterCount / 2)',
     replace: 'Math.floor(voterCount / 2)',
   },
   {
     name: 'absent-voters-keep-right',
     fault: 'counts the absent voters for every right, and ignores the reference nodes',
-    file: 'replica/access/rights.ts',
+    file: 'replica/rights.ts',
     find: 'if (count >= neededCount) return true;',
     replace: 'if (count + absentCount >= neededCount) return true;',
   },

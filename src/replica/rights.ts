@@ -1,6 +1,6 @@
 // Counts the nodes' votes on logins and grants (docs/internals/design/access.md).
 
-import type { NodeId } from '../../raft/state/types.ts';
+import type { NodeId } from '../raft/state/types.ts';
 
 /**
  * What a node's files allow. The server layer defines the strings. Here it only matters that a right includes every

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { agreeOnRights, commonRights, includesRight, toRights } from '../../../src/replica/access/rights.ts';
-import { SEED } from '../../support/seed.ts';
+import { agreeOnRights, commonRights, includesRight, toRights } from '../../src/replica/rights.ts';
+import { SEED } from '../support/seed.ts';
 
 const right = fc.string({ unit: fc.constantFrom('a', 'b', '😀'), maxLength: 3 });
 const list = fc.array(right, { maxLength: 5 });
