@@ -7,10 +7,10 @@ import type { Meta } from '../storage/meta.ts';
 import type { Snapshots } from '../storage/snapshots/types.ts';
 import type { Wal } from '../storage/wal/types.ts';
 import type { Transport } from '../transport/types.ts';
-import type { Rights } from './rights.ts';
 import type { ReplicaLimits } from './limits.ts';
 import type { ReplicaMetrics } from './metrics.ts';
 import type { ReplicaObserver } from './observer.ts';
+import type { Rights } from './rights.ts';
 
 /**
  * The dependencies shared by all components of a replica: storage, transport, clock and settings. Assembled by

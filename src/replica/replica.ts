@@ -14,9 +14,9 @@ import type {
 } from '../raft/state/types.ts';
 import type { SnapshotInfo } from '../storage/snapshots/types.ts';
 import type { MissingPeer } from '../transport/connection-problems.ts';
-import type { Rights } from './rights.ts';
 import type { Failure } from './failure.ts';
 import type { LockWaiters } from './lock-waiters.ts';
+import type { Rights } from './rights.ts';
 import type { StoreView } from './store-view.ts';
 
 /**

@@ -44,22 +44,20 @@ export function commonRights(a: Rights, b: Rights): Rights {
 /**
  * Returns the rights that no majority has withdrawn.
  * @param votes the rights of the voters that are present, who must be a majority
- * @param referenceNodes decide on a right that depends on the absent voters
+ * @param referenceNodes decide on a right that has no majority for or against it
  */
 export function agreeOnRights(
   votes: ReadonlyMap<NodeId, Rights>,
   voterCount: number,
   referenceNodes: readonly NodeId[],
 ): Rights {
-  // With this many votes, those who lack the right are no majority.
-  const neededCount = Math.ceil(voterCount / 2);
   const absentCount = voterCount - votes.size;
   const present = [...votes.values()];
   const references = [...votes].filter(([id]) => referenceNodes.includes(id)).map(([, rights]) => rights);
   const isAgreed = (right: string) => {
     const count = present.filter((rights) => includesRight(rights, right)).length;
-    if (count >= neededCount) return true;
-    if (count + absentCount < neededCount || references.length === 0) return false;
+    if (2 * count > voterCount) return true;
+    if (2 * (count + absentCount) < voterCount || references.length === 0) return false;
     return references.every((rights) => includesRight(rights, right));
   };
   return toRights([...new Set(present.flat())].filter(isAgreed));

@@ -17,12 +17,14 @@ it('a right includes those that start with it', () =>
     }),
   ));
 
-it('with all voters present, a right is refused exactly if a majority lacks it', () =>
+it('with all voters present, the majority decides, and the reference node breaks a tie', () =>
   check(
     fc.property(fc.array(list, { minLength: 1, maxLength: 5 }), right, (lists, wanted) => {
       const votes = new Map(lists.map((rights, index) => [index + 1, toRights(rights)]));
       const lackingCount = lists.filter((rights) => !allows(rights, wanted)).length;
-      expect(includesRight(agreeOnRights(votes, lists.length, [1]), wanted)).toBe(2 * lackingCount <= lists.length);
+      const isHonored =
+        2 * lackingCount === lists.length ? allows(lists[0] ?? [], wanted) : 2 * lackingCount < lists.length;
+      expect(includesRight(agreeOnRights(votes, lists.length, [1]), wanted)).toBe(isHonored);
     }),
   ));
 

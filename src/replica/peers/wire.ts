@@ -17,8 +17,8 @@ import {
   type PreVoteReply,
   type VoteReply,
 } from '../../raft/state/types.ts';
-import { type Rights, toRights } from '../rights.ts';
 import type { ReplicaContext } from '../context.ts';
+import { type Rights, toRights } from '../rights.ts';
 import { type AccessMessage, invalidMessageError, LOCK_STEPS, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**

@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/logger.ts';
-import { ALL_RIGHTS, areSameRights, includesRight, type Rights, toRights } from '../../replica/rights.ts';
 import type { AccessSource } from '../../replica/context.ts';
 import type { ReplicaAccess } from '../../replica/replica.ts';
+import { ALL_RIGHTS, areSameRights, includesRight, type Rights, toRights } from '../../replica/rights.ts';
 import { ANONYMOUS, type Credential, type Credentials, createCredentials } from './credentials.ts';
 import { Grants, NO_PERMISSIONS, type Permissions } from './grants.ts';
 import { ANONYMOUS_LOGIN, grantedRightsOf, narrowGrants } from './user-rights.ts';

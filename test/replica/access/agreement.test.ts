@@ -69,6 +69,17 @@ describe('the agreement on rights', () => {
     expect([agreed.get(1), agreed.get(3)]).toEqual([NEW, NEW]);
   });
 
+  it('outlasts the removal of an updated node, after which a stale one is half of the voters', async () => {
+    const { cluster, agreed, push } = await start();
+    await push(NEW, 1, 2);
+    cluster.kill(2);
+    const removal = cluster.replica(1).changeMembers({ op: 'remove', id: 2 });
+    await cluster.run(2 * ELECTION_MS);
+    await removal;
+    expect(cluster.replica(1).status().voters).toEqual([1, 3]);
+    expect([agreed.get(1), agreed.get(3)]).toEqual([NEW, NEW]);
+  });
+
   it('is dropped only by a node that reloads its files without a leader, until it has one again', async () => {
     const { cluster, agreed, push } = await start();
     await push(NEW, 1, 2);

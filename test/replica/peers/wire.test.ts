@@ -5,9 +5,9 @@ import { COUNTER_VALUE_MAX, writeUint64 } from '../../../src/base/uint64.ts';
 import { createVoterConfiguration, DIRECTORY_UNKNOWN } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { Entry, EntryKind, Message } from '../../../src/raft/state/types.ts';
-import { toRights } from '../../../src/replica/rights.ts';
 import { LOCK_STEPS, type PeerMessage } from '../../../src/replica/peers/messages.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
+import { toRights } from '../../../src/replica/rights.ts';
 import { isPeerProtocolError } from '../../../src/transport/peer-socket.ts';
 
 const FROM = 2;

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { READ_TIMED_OUT } from '../../../src/memcached/reply-texts.ts';
-import { ALL_RIGHTS } from '../../../src/replica/rights.ts';
 import type { ReadCompletion } from '../../../src/replica/replica.ts';
+import { ALL_RIGHTS } from '../../../src/replica/rights.ts';
 import { ClusterAccess } from '../../../src/server/access/cluster-access.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { basicAuth, textLogin, type UserTable } from '../../support/users.ts';

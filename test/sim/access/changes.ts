@@ -62,10 +62,10 @@ export class AccessChanges {
   /** Returns null unless a majority has withdrawn this edition. */
   withdrawalOf(edition: number): Withdrawal | null {
     // A change of the members can give the nodes with old files a majority again.
-    const hasMajority = (voters: readonly number[]) =>
-      2 * voters.filter((id) => (this.#editions.get(id) ?? 0) > edition).length > voters.length;
+    const hasHalf = (voters: readonly number[]) =>
+      2 * voters.filter((id) => (this.#editions.get(id) ?? 0) > edition).length >= voters.length;
     const leaders = this.#leaders();
-    if (!leaders.every(({ core }) => hasMajority(core?.configurations.current.voters ?? [])))
+    if (!leaders.every(({ core }) => hasHalf(core?.configurations.current.voters ?? [])))
       this.#withdrawals.delete(edition);
     return this.#withdrawals.get(edition) ?? null;
   }

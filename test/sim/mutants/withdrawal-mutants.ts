@@ -4,17 +4,17 @@ import type { Mutant } from './mutant.ts';
 export const withdrawalMutants: readonly Mutant[] = [
   {
     name: 'minority-keeps-right',
-    fault: 'rounds half of the voters down, so that a minority keeps a right alive',
+    fault: 'lets a minority keep a right alive',
     file: 'replica/rights.ts',
-    find: 'Math.ceil(voterCount / 2)',
-    replace: 'Math.floor(voterCount / 2)',
+    find: 'if (2 * count > voterCount) return true;',
+    replace: 'if (2 * (count + 1) > voterCount) return true;',
   },
   {
     name: 'absent-voters-keep-right',
     fault: 'counts the absent voters for every right, and ignores the reference nodes',
     file: 'replica/rights.ts',
-    find: 'if (count >= neededCount) return true;',
-    replace: 'if (count + absentCount >= neededCount) return true;',
+    find: 'if (2 * count > voterCount) return true;',
+    replace: 'if (2 * (count + absentCount) > voterCount) return true;',
   },
   {
     name: 'reference-nodes-not-stored',
