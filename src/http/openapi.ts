@@ -154,7 +154,7 @@ const REPLAY_HEADER = {
   },
 };
 /** The results that are recorded for a request ID. */
-const RECORDED_STATUSES = [200, 204, 404, 409, 412, 507];
+const RECORDED_STATUSES = [200, 204, 404, 409, 412, 501, 507];
 
 const COMMON_ERROR_RESPONSES: Readonly<Record<number, string>> = {
   400: 'The request is invalid. Nothing was changed.',

@@ -210,6 +210,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
         413: 'The body is too large. Nothing was changed.',
         422: REQUEST_ID_REUSED,
+        501: 'An operation has a min or max, but the upgrade of the cluster is not finished. Nothing was changed.',
         507: 'A quota is full. Nothing was changed. A full store gives 409 with the reason outOfMemory.',
       },
       responseBodyType: 'committed',

@@ -6,6 +6,7 @@ import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { CommandReader } from '../../kv/operations/command-reader.ts';
 import { casFromHalves } from '../../kv/operations/meta.ts';
 import { Op, type OpTraits, opTraits } from '../../kv/operations/operations.ts';
+import { Command } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Quota } from './quotas.ts';
 
@@ -41,7 +42,7 @@ export function requestGrowthBytes(op: Op, request: Request, input: Buffer, item
   const { growth } = opTraits(op);
   const { meta } = request;
   const keyLength = request.keyEnd - request.keyStart;
-  const valueLength = request.valueEnd - request.valueStart;
+  const valueLength = op === Op.boundedSum ? newCounterLength(request) : request.valueEnd - request.valueStart;
   if (item !== undefined && isCounterChange(op, input, request.valueStart, valueLength)) return 0;
   if (growth !== 'byMetaFlags') return growthBytes(growth, keyLength, item, valueLength);
   if (op === Op.metaSet)
@@ -49,6 +50,11 @@ export function requestGrowthBytes(op: Op, request: Request, input: Buffer, item
   if (item !== undefined) return 0;
   const value = op === Op.metaGet ? '' : String(casFromHalves(meta.initialValue.high, meta.initialValue.low));
   return storeGrowthBytes(keyLength, item, value.length);
+}
+
+/** The value of a bounded sum is its bound, which is not stored. A decrease creates its counter as 0. */
+function newCounterLength({ command, argHigh, argLow }: Request): number {
+  return command === Command.boundedSumUp ? `${casFromHalves(argHigh, argLow)}`.length : 1;
 }
 
 function growthBytes(

@@ -12,7 +12,7 @@ import { respectsQueue } from '../../requests/wait.ts';
 export function reportAttempt(request: Request, input: Buffer, lockWaiters: LockWaiters): void {
   if (!lockWaiters.hasQueues) return;
   const { op, isMeta } = commandSpecOf(request.command);
-  if (!(isMeta ? request.meta.mode === 'E' || request.meta.has('N') : op === Op.add)) return;
+  if (!(isMeta ? request.meta.mode === 'E' || request.meta.has('N') : op === Op.add || op === Op.boundedSum)) return;
   const key = request.key(input);
   // A newcomer that will queue needs no open turn. The attempt of a waiter in its turn is one that the leader expects.
   if (!respectsQueue(request) || lockWaiters.queueLength(key) > 0) lockWaiters.reportAttempt(key);

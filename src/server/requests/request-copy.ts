@@ -49,11 +49,11 @@ export class RequestCopy implements Proposer {
   /**
    * Makes a rejection the result of the request, unless it already has one. The node must not send a final response by
    * itself, because another copy may have succeeded, or may still do so.
-   * @param quotaMessage empty for a request that has waited for its lock in vain
+   * @param cause a quota's message, `boundsUnavailable`, or empty for a request that has waited for its lock in vain
    */
-  proposeRejection(slot: Slot, quotaMessage: string): void {
+  proposeRejection(slot: Slot, cause: string): void {
     slot.startProposal();
-    this.propose(rejectionOf(quotaMessage), slot);
+    this.propose(rejectionOf(cause), slot);
   }
 
   /**
@@ -67,9 +67,9 @@ export class RequestCopy implements Proposer {
   }
 }
 
-/** Without a message, the result is a failed condition. */
-function rejectionOf(quotaMessage: string): WriteCommand {
-  const text = Buffer.from(quotaMessage, 'latin1');
+/** Without a cause, the result is a failed condition. */
+function rejectionOf(cause: string): WriteCommand {
+  const text = Buffer.from(cause, 'latin1');
   return scratchCommand.begin(Op.reject, text, 0, 0).setStorageFields(0, 0, 0, text.length);
 }
 
