@@ -213,6 +213,14 @@ const COUNTERS: MetricTable<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
+  raftkv_write_conflicts_total: clientCounter(
+    'write_conflicts',
+    'Number of transactions and conditional writes, such as cas and add, whose condition failed. Replays do not count.',
+  ),
+  raftkv_writes_out_of_bounds_total: clientCounter(
+    'writes_out_of_bounds',
+    'Number of transactions and sums that the cluster rejected because of a min or max. Replays do not count.',
+  ),
   raftkv_request_ids_replayed_total: {
     help: 'Number of writes that got the recorded response of an earlier copy with the same request ID.',
     read: ({ clients }) => clients?.counters.replayed_request_ids ?? null,

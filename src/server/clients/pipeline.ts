@@ -201,8 +201,9 @@ export class Pipeline implements SlotOwner {
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(command: Command, request: Request, input: Buffer, bytes: number): boolean {
     const { limits, windows, largeWrites, commandSplitter } = this.#host;
+    // A denial comes first, because the refusal of a request with an ID goes into the log.
+    const isAboveLevel = this.#isAboveLevel(command, request) && !wouldDeny(request, input, this.#client);
     // The level may have risen without this node knowing.
-    const isAboveLevel = this.#isAboveLevel(command, request);
     const obstacle = this.#accessCheck.check(command) ?? (isAboveLevel ? this.readBarrier.pass() : null);
     if (obstacle !== null) return obstacle !== 'mustWait' && this.#queueFailure(obstacle, request, input);
     const kind = commandKindOf(command);
@@ -313,6 +314,7 @@ export class Pipeline implements SlotOwner {
   #addRequest(command: Command, request: Request, input: Buffer): Slot {
     const slot = this.#addSlot(command, input);
     slot.noreply = request.noreply;
+    slot.isSessionRetry = this.#client.session.isRetry(request.number);
     slot.trace.begin(request, input, this.#owner.arrivals.frontMs, this.#owner.activeAtMs);
     return slot;
   }

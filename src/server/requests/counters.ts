@@ -1,4 +1,4 @@
-import { isReplay, type ResultCode } from '../../kv/operations/operations.ts';
+import { isReplay, opTraits, type ResultCode } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import { argumentOf } from '../../requests/arguments.ts';
 import { Command, type CounterGroup, commandSpecOf } from '../../requests/commands.ts';
@@ -48,6 +48,8 @@ export function newCounters() {
     bytes_written: 0,
     failed_reads: zeroFailureCounts(),
     failed_writes: zeroFailureCounts(),
+    write_conflicts: 0,
+    writes_out_of_bounds: 0,
     replayed_request_ids: 0,
     refused_request_ids: { requestIdReused: 0, requestLate: 0, tooManyRequestIds: 0 },
   };
@@ -58,7 +60,24 @@ export type Counters = ReturnType<typeof newCounters>;
 /** Counts a request that has been answered, in any protocol. `recordFetch` counts the keys that it has read. */
 export function countResult(slot: Slot, counters: Counters): void {
   if (isReplay(slot.detail)) counters.replayed_request_ids++;
+  else if (!slot.isSessionRetry) countContention(slot, counters);
   count(commandSpecOf(slot.command).counters, slot.code, slot, counters);
+}
+
+/** Single writes count too, because the client library commits a transaction on one key as a conditional write. */
+function countContention(slot: Slot, counters: Counters): void {
+  const code = slot.detail?.kind === 'refusal' ? slot.detail.reason : slot.code;
+  if (code === 'outOfBounds') counters.writes_out_of_bounds++;
+  else if ((code === 'exists' || code === 'notStored' || code === 'notFound') && isConditional(slot))
+    counters.write_conflicts++;
+}
+
+/** Tells a failed condition from a plain miss, such as that of a `delete` or an `append`. */
+function isConditional({ command, argument }: Slot): boolean {
+  if (argument?.kind === 'proposedTransaction') return true;
+  if (argument?.kind === 'meta') return argument.has('C') || argument.mode === 'E' || argument.mode === 'R';
+  const { op } = commandSpecOf(command);
+  return op !== null && opTraits(op).condition !== 'none';
 }
 
 function count(group: CounterGroup, code: ResultCode, slot: Slot, counters: Counters): void {

@@ -86,6 +86,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** Who sent the request; null if the node has no `authFile`. Requests on one connection can differ in this. */
   user: User | null = null;
   noreply = false;
+  /** Whether the session has already used the write's number, so that the write gets the remembered result. */
+  isSessionRetry = false;
   /** The key of a single-key read or of a meta command. */
   key = '';
   /** The keys of a request with several. */
@@ -165,6 +167,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.owner = null;
     this.trace.command = Command.reply;
     this.noreply = false;
+    this.isSessionRetry = false;
     this.key = '';
     this.keys = null;
     this.argument = null;
