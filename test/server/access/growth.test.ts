@@ -14,7 +14,7 @@ const TARGET = { prefix: 'bank:', key: 'bank:k', cas: 1 };
 /** The target's value before a request: missing, shorter than the samples' values, and about to gain a digit. */
 const VALUES = [null, '', '9'];
 /** These may add digits to an existing counter at a full quota. */
-const COUNTER_CHANGES = ['incr', 'sumUp', 'metaArithmetic', 'casKeepTtl'];
+const COUNTER_CHANGES = ['incr', 'sumUp', 'boundedSumUp', 'metaArithmetic', 'casKeepTtl'];
 
 /** Returns the size of the target in bytes, before and after the request. */
 async function measure(value: string | null, request: string, quotaBytes = 1_000_000) {
