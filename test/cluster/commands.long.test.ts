@@ -35,7 +35,7 @@ const CONVERSATION: readonly (readonly [string, string])[] = [
   ['set {k}.n 0 0 2\r\n10', 'STORED'],
   ['incr {k}.n 5', '15'],
   ['decr {k}.n 6', '9'],
-  ['get {k}.n', 'VALUE {k}.n 0 2\r\n9 \r\nEND'],
+  ['get {k}.n', 'VALUE {k}.n 0 1\r\n9\r\nEND'],
   ['decr {k}.n 100', '0'],
   ['set {k}.n 0 0 20\r\n18446744073709551615', 'STORED'],
   ['incr {k}.n 2', '1'],

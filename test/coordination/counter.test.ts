@@ -20,9 +20,7 @@ describe('a counter', () => {
 
   it('keeps its TTL and stays a number when a new handle meets a padded value', async () => {
     const store = await newLibraryClient();
-    await store.incr('n', 10, { ttlSeconds: 600 });
-    expect(await counter(store, 'n').add(-1)).toBe(9n);
-    expect(await store.get('n')).toBe('9 ');
+    await store.set('n', '9 ', { ttlSeconds: 600 });
     expect(await counter(store, 'n').add(-11)).toBe(-2n);
     expect((await store.getItem('n'))?.ttlSeconds).toBeGreaterThan(0);
     expect(await store.incr('n', 3)).toBe(1n);

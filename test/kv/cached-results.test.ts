@@ -21,6 +21,10 @@ it.each<[string, Result]>([
   ],
   ['1102', { code: 'committed', text: '', detail: { kind: 'commit', cas: 1102, results: [] } }],
   ['2 exists', { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 2, reason: 'exists' } }],
+  [
+    '1 outOfBounds',
+    { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 1, reason: 'outOfBounds' } },
+  ],
 ])('caches a result in the released format "%s", and decodes it again', (text, result) => {
   expect(encodeCachedText(result.text, result.detail)).toBe(text);
   expect(decodeCachedResult({ code: result.code, text })).toEqual(result);

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { Op, type ResultCode } from '../../src/kv/operations/operations.ts';
-import { applyCommand, type WriteCommand } from '../support/reference-model.ts';
+import { applyCommand, numberIn, type WriteCommand } from '../support/reference-model.ts';
 import type { Command, Item, Result } from './harness.ts';
 
 const CODES: Readonly<Record<string, ResultCode>> = {
@@ -66,6 +66,7 @@ export class ReferenceStore {
     const answers = [];
     const written = new Set<string>();
     let lastGrowingPosition = 0;
+    let outOfBounds: Result | null = null;
     for (const [i, command] of commands.entries()) {
       const { op, key = '' } = command;
       const refuse = (code: string): Result => ({ code: 'notCommitted', item: null, text: `${i + 1} ${code}` });
@@ -79,6 +80,11 @@ export class ReferenceStore {
       if (written.has(key)) return refuse('writtenTwice');
       written.add(key);
       const answer = trial.#run(command, itemBytesMax, Number.POSITIVE_INFINITY);
+      if (answer === 'outOfBounds') {
+        // Any other failure wins, even that of a later command.
+        outOfBounds ??= refuse(answer);
+        continue;
+      }
       if (!/^(stored|deleted|touched|number \d+)$/.test(answer) && op !== Op.delete) return refuse(answer);
       trial.#sweep();
       answers.push(answer.replace('number ', ''));
@@ -88,6 +94,7 @@ export class ReferenceStore {
       after.totalItems += trial.totalItems - this.totalItems;
       if (trial.bytes > this.bytes) lastGrowingPosition = i + 1;
     }
+    if (outOfBounds !== null) return outOfBounds;
     if (after.bytes > this.bytes && after.bytes > storeBytesMax)
       return { code: 'notCommitted', item: null, text: `${lastGrowingPosition} outOfMemory` };
     Object.assign(this, { items: after.items, lastCas: after.lastCas, totalItems: after.totalItems });
@@ -120,6 +127,11 @@ export class ReferenceStore {
 
   #run(command: Command, itemBytesMax: number, storeBytesMax: number): string {
     const { key = '', value = '', flags = 0, arg = 0n } = command;
+    if (command.op === Op.boundedSum) {
+      const sum = { ...command, op: flags === 0 ? Op.sumUp : Op.sumDown };
+      const isStopped = crossesBound(sum, this.items.get(key)?.value ?? '0');
+      return isStopped ? 'outOfBounds' : this.#run(sum, itemBytesMax, storeBytesMax);
+    }
     const op = CLASSIC_EQUIVALENTS[command.op] ?? command.op;
     const old = this.items.get(key);
     const keepsTtl = command.op === Op.putKeepTtl || command.op === Op.casKeepTtl;
@@ -175,6 +187,13 @@ export class ReferenceStore {
 export function guardOf(key: string, item: Pick<Item, 'value' | 'flags'> | undefined): Command {
   const value = item === undefined ? '' : createHash('sha256').update(item.value, 'latin1').digest('hex');
   return { op: Op.guard, key, value, arg: BigInt(item?.flags ?? 0) };
+}
+
+/** Whether a sum, whose value is its bound, would move the counter beyond that bound. */
+function crossesBound({ op, value = '', arg = 0n }: Command, counter: string): boolean {
+  const count = numberIn(counter);
+  if (count === null || arg === 0n) return false;
+  return op === Op.sumUp ? count + arg > BigInt(value) : count - arg < BigInt(value);
 }
 
 function isMet({ op, key = '', value = '', arg = 0n }: Command, item: Item | undefined): boolean {

@@ -144,14 +144,6 @@ describe('incr and decr', () => {
     expect(driver.outcomeOf({ op: Op.incr, key: 'none', arg: 5n })).toBe('notFound');
   });
 
-  it('pad a shorter result with spaces to the length of the value', () => {
-    const driver = driverWith('10');
-    expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 1n })).toBe('9');
-    expect(driver.value('k')).toBe('9 ');
-    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('10');
-    expect(driver.value('k')).toBe('10');
-  });
-
   it('grow the value for a longer result', () => {
     const driver = driverWith('99');
     expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('100');

@@ -23,7 +23,11 @@ const exptime = fc.constantFrom(0, 0, 0, 0, 1, 3, -1, 2_592_001, START_MS / 1000
 const allowed = Object.values(Op).filter((one) => opTraits(one).isAllowedInTransaction);
 const op = fc.constantFrom(...allowed, Op.set, Op.set, Op.set, Op.add, Op.add);
 const casValue = fc.bigInt({ min: 0n, max: 30n });
-const command = fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: casValue });
+const bound = fc.constantFrom('0', '5', '12', '100', '18446744073709551615');
+/** The flags of a sum with a bound are its direction, and its value is the bound. */
+const command = fc
+  .tuple(fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: casValue }), bound)
+  .map(([one, value]) => (one.op === Op.boundedSum ? { ...one, flags: one.flags % 2, value } : one));
 /** Mostly distinct keys, so that many transactions commit. */
 const commands = fc.oneof(
   fc.uniqueArray(command, { selector: (one) => one.key, maxLength: 5 }),
@@ -66,7 +70,16 @@ describe('a transaction', () => {
       }
     };
     fc.assert(fc.property(fc.array(step, { minLength: 1, maxLength: 30 }), agree), { numRuns: 400 });
-    const rare = ['committed', 'exists', 'notFound', 'notStored', 'nonNumeric', 'outOfMemory', 'writtenTwice'];
+    const rare = [
+      'committed',
+      'exists',
+      'notFound',
+      'notStored',
+      'nonNumeric',
+      'outOfMemory',
+      'writtenTwice',
+      'outOfBounds',
+    ];
     expect(rare.filter((code) => !seen.has(code))).toEqual([]);
   });
 

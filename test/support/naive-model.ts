@@ -231,7 +231,7 @@ export class NaiveModel {
       item.stale = false;
       item.won = false;
     }
-    item.value = text.padEnd(item.value.length);
+    item.value = text;
     item.cas = cas ?? ++this.#lastCas;
     item.fetched = false;
   }

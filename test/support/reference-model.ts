@@ -79,16 +79,16 @@ function stored(after: string): Outcome {
   return { reply: 'STORED', after };
 }
 
-/** `incr` wraps around at 2^64, and `decr` stops at 0. A value never gets shorter, but is padded with spaces. */
+/** `incr` wraps around at 2^64, and `decr` stops at 0. */
 function counted(value: string, kind: 'incr' | 'decr', delta: bigint): Outcome {
   const number = numberIn(value);
   if (number === null) return NON_NUMERIC;
   const decreased = delta > number ? 0n : number - delta;
   const reply = String(kind === 'incr' ? (number + delta) % UINT64_RANGE : decreased);
-  return { reply, after: reply.padEnd(value.length) };
+  return { reply, after: reply };
 }
 
-function numberIn(value: string): bigint | null {
+export function numberIn(value: string): bigint | null {
   const digits = NUMBER.exec(value)?.[1];
   if (digits === undefined) return null;
   const number = BigInt(digits);

@@ -96,7 +96,7 @@ const TABLES: Record<string, readonly Row[]> = {
   ],
   arithmetic: [
     [`${given('10')}incr a 5\r\ndecr a 3\r\n`, '15\r\n12\r\n'],
-    [`${given('10')}decr a 1\r\nget a\r\n`, '9\r\nVALUE a 0 2\r\n9 \r\nEND\r\n'],
+    [`${given('10')}decr a 1\r\nget a\r\n`, '9\r\nVALUE a 0 1\r\n9\r\nEND\r\n'],
     [`${given('18446744073709551615')}incr a 1\r\n`, '0\r\n'],
     [`${given('5')}incr a 18446744073709551615\r\ndecr a 9\r\n`, '4\r\n0\r\n'],
     [`${given(' 12')}incr a 1\r\n`, '13\r\n'],

@@ -53,7 +53,7 @@ describe('a sum', () => {
   ])('keeps the flags and TTL of an existing counter: %s', async (line, value) => {
     const { transact, replica, nowMs } = await newStore();
     expect(await transact(line)).toEqual([value, COMMITTED]);
-    expect(replica.get('k')).toMatchObject({ value: value.padEnd(2), flags: 5, expiresAtMs: nowMs + 100_000 });
+    expect(replica.get('k')).toMatchObject({ value, flags: 5, expiresAtMs: nowMs + 100_000 });
   });
 
   it('fails its transaction if the item is not a number', async () => {

@@ -70,10 +70,15 @@ export const memcachedModel: Model<State, MemcachedInput, MemcachedOutput> = {
 function stepRead(state: State, output: MemcachedOutput | undefined): State | undefined {
   if (output === undefined) return state;
   if (output.kind === 'miss') return state.value === null ? state : undefined;
-  if (output.kind === 'reply' || output.value !== state.value) return undefined;
+  if (output.kind === 'reply' || withoutPadding(output.value) !== state.value) return undefined;
   if (output.unique === null || output.unique === state.unique) return state;
   if (!mayHoldUnique(state, output.unique)) return undefined;
   return { value: state.value, unique: output.unique, floor: output.unique };
+}
+
+/** Below cluster level 11, a number that gets shorter is padded with spaces, and a history can span an upgrade. */
+function withoutPadding(value: string): string {
+  return value.replace(/^(\d+) +$/, '$1');
 }
 
 function stepWrite(state: State, input: Write, output: MemcachedOutput | undefined): State | undefined {
@@ -104,7 +109,7 @@ function without(state: State): State {
 }
 
 function demanded(input: MemcachedInput, output: MemcachedOutput): string | undefined {
-  if (output.kind === 'value') return output.value;
+  if (output.kind === 'value') return withoutPadding(output.value);
   if (output.kind === 'miss' || output.text === 'NOT_FOUND') return ABSENT;
   if (input.kind === 'add') return output.text === 'STORED' ? ABSENT : undefined;
   return output.text === 'NOT_STORED' ? ABSENT : undefined;
@@ -133,7 +138,7 @@ function supplied(
       return (value) => value.startsWith(input.value);
     case 'incr':
     case 'decr':
-      return output?.kind === 'reply' ? (value) => value.trimEnd() === output.text : isNumber;
+      return output?.kind === 'reply' ? output.text : isNumber;
     case 'set':
     case 'add':
     case 'replace':
