@@ -112,6 +112,23 @@ const LAST_REQUESTS: readonly string[] = [
 /** Each server assigns its own CAS values, so only their presence is compared. */
 const comparable = (responses: readonly Response[]) => responses.map((one) => ({ ...one, cas: one.cas !== 0n }));
 
+const ARITHMETIC: readonly number[] = [Opcode.increment, Opcode.incrementQ, Opcode.decrement, Opcode.decrementQ];
+
+/** memcached pads a number that gets shorter with spaces, and raftkv does not. Spaces that a client stored must stay. */
+class Padding {
+  /** The keys whose value was last written by arithmetic. */
+  readonly #counted = new Set<string>();
+
+  /** Returns memcached's responses to a request as they would be without padding. */
+  remove({ opcode, key = '', value }: Request, responses: readonly Response[]): readonly Response[] {
+    if (responses.some(({ status }) => status !== 0)) return responses;
+    if (ARITHMETIC.includes(opcode)) this.#counted.add(key);
+    else if (value !== undefined) this.#counted.delete(key);
+    else if (this.#counted.has(key)) return responses.map((one) => ({ ...one, value: one.value.replace(/ +$/, '') }));
+    return responses;
+  }
+}
+
 /** A connection that tracks the CAS value that its server assigned to each item. */
 class Conversation {
   readonly #client: TextClient;
@@ -164,12 +181,13 @@ export function comparesBinaryWithMemcached(streams: number): void {
       const ours = new Conversation(await connectText(port));
       await theirs.ask({ opcode: Opcode.flush, condition: 'none' }, 0);
       const requests: Request[] = [];
+      const padding = new Padding();
       for (let i = 0; i < REQUESTS; i++) {
         const request = generator.request();
         requests.push(request);
         const [expected, received] = await Promise.all([theirs.ask(request, i), ours.ask(request, i)]);
         const before = requests.filter(({ key }) => key === request.key).slice(-9);
-        expect(comparable(received), JSON.stringify(before)).toEqual(comparable(expected));
+        expect(comparable(received), JSON.stringify(before)).toEqual(comparable(padding.remove(request, expected)));
       }
       const last = LAST_REQUESTS[seed % LAST_REQUESTS.length] ?? '';
       const [expected, received] = await Promise.all([theirs.end(last), ours.end(last)]);

@@ -66,7 +66,7 @@ export const AVOIDED: readonly string[] = [
   'mg and ma with an opaque that is too long: 1.6.18 finds that after it has made or counted the item',
   'numbers with a plus sign: from 1.6.45 on, only the flags and the exptime of a set may have one',
   'numbers from 2^63 on: 1.6.18 refuses them where a minus sign is in the memory behind them',
-  'numbers while a reply or the LRU holds the item: memcached then replaces it unpadded (run one by one, without LRU)',
+  'numbers while a reply or the LRU holds the item: memcached then replaces it, without its tokens (run one by one, without LRU)',
   'numbers on values of white space: 1.6.18 reads on into the memory behind them',
   'numbers on values of more than 64 bytes: here they are no numbers',
   'bare newlines behind data: memcached refuses them, this server does not where the line had one, too',

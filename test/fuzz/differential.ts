@@ -6,6 +6,7 @@ import { firstDifference, markerOf, withMarkers } from './compare.ts';
 import { AVOIDED, normalized, RULES, tally } from './differences.ts';
 import { type Dialect, Generator } from './generator.ts';
 import { installedMemcached, type RunningMemcached, startMemcached } from './memcached.ts';
+import { type Send, sendWithoutPadding } from './padding.ts';
 
 const REQUESTS = 1000;
 
@@ -70,18 +71,21 @@ async function pipelined(port: number, requests: readonly string[]): Promise<str
 
 /**
  * Sends requests one at a time, because memcached treats an item differently while a reply that contains it is in
- * flight.
+ * flight. Returns the replies, and the requests that were sent, which include those that remove memcached's padding.
  */
-async function oneByOne(port: number, requests: readonly string[]): Promise<string> {
+async function oneByOne(port: number, requests: readonly string[]): Promise<{ sent: string[]; replies: string }> {
   const client = await connectText(port);
   client.send(PREFACE);
   let replies = await client.reply('STORED\r\nSTORED\r\n');
-  for (const [i, request] of requests.entries()) {
-    client.send(`${request}${markerOf(i)}`);
-    replies += await client.reply(`EN O#${i}\r\n`);
-  }
+  const sent: string[] = [];
+  const send: Send = (request) => {
+    const index = sent.push(request) - 1;
+    client.send(`${request}${markerOf(index)}`);
+    return client.reply(`EN O#${index}\r\n`);
+  };
+  for (const request of requests) replies += await sendWithoutPadding(send, request, DIALECT);
   client.destroy();
-  return replies;
+  return { sent, replies };
 }
 
 /** Sends the same random request streams to raftkv and to memcached, if it is installed. */
@@ -104,10 +108,10 @@ export function comparesWithMemcached(streams: number): void {
       const generator = new Generator(seededRandom(seed), DIALECT);
       const { port } = await serveStore();
       const requests = Array.from({ length: REQUESTS }, () => generator.request());
-      const theirs = await oneByOne(memcached.port, requests);
-      const ours = await pipelined(port, requests);
+      const { sent, replies: theirs } = await oneByOne(memcached.port, requests);
+      const ours = await pipelined(port, sent);
       for (const [name, count] of Object.entries(tally(theirs))) totals[name] = (totals[name] ?? 0) + count;
-      expect(firstDifference(normalized(ours), normalized(theirs), requests)).toBeNull();
+      expect(firstDifference(normalized(ours), normalized(theirs), sent)).toBeNull();
     });
   });
 }
