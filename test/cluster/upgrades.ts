@@ -60,6 +60,7 @@ export async function startAll(release: Version | 'this', secure = false): Promi
   cluster = await startCluster({
     program: (id) => programOf(releases.get(id) ?? 'this'),
     quickElections: true,
+    httpOrigins: [],
     secure,
   });
   // Preload the commands. Loading them later would stall the writers, which share this process.

@@ -29,10 +29,21 @@ export async function sendMixes(
     const values = [...results, item?.value].map(Number);
     if (!values.every((value, i) => value >= (values[i - 1] ?? 0))) throw new Error(`${key} was, in turn, ${values}`);
   };
+  // Whether the counter is padded depends on the cluster level, and what a client predicts depends on its release.
+  const shorten = async (client: RaftkvClient, key: string) => {
+    const [, , value] = await Promise.all([
+      client.incr(key, 1e6),
+      client.incr(key, -1e6),
+      client.update(key, increment),
+    ]);
+    count(key, 1);
+    if (value !== totals.get(key)) throw new Error(`${key} was ${value} instead of ${totals.get(key)}`);
+  };
   await Promise.all(
     clients.flatMap((client, i) => [
       ...[sum(client), client.get('sums'), sum(client)],
       ...[alternate(client, 'updates'), alternate(client, `updates.${i}`)],
+      shorten(client, `shortened.${i}`),
     ]),
   );
 }
