@@ -91,6 +91,13 @@ it('starts a standby only after the service has stopped', async () => {
   expect(machine.read('log')).toBe('start\nstop\nstart\n');
 });
 
+it('sells exactly the seats that are left, and does not take a failure for a sell-out', async () => {
+  await machine.run('raftkv cli set seats 2');
+  const results = await Promise.all([1, 2, 3].map(() => machine.run('./buy.sh 2>/dev/null')));
+  expect(results.map((result) => result.join(' ')).sort()).toEqual(['0 0 left\n', '0 1 left\n', '1 sold out\n']);
+  expect(await machine.run('RAFTKV_PASSWORD=wrong ./buy.sh 2>/dev/null')).toEqual([65, '']);
+});
+
 it('reloads after each change', async () => {
   machine.write('reload.sh', '#!/bin/sh\ncat app.conf');
   const watch = machine.start('exec ./watch.sh');

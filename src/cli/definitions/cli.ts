@@ -1,7 +1,7 @@
 import { Option } from 'commander';
 import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
-import { parseId, parseItemFlags, withTargetOptions } from '../terminal/options.ts';
+import { parseBound, parseId, parseItemFlags, withTargetOptions } from '../terminal/options.ts';
 import { SIGNAL_FLAGS, withSignalOptions } from '../terminal/signal-options.ts';
 
 export function addCliCommand(program: Command): void {
@@ -24,6 +24,8 @@ export function addCliCommand(program: Command): void {
       'for set, add and cas: tells client libraries how the value is encoded (default: 0)',
       parseItemFlags,
     )
+    .option('--min <number>', 'for decr: change nothing and exit with 1 if the result would be lower', parseBound)
+    .option('--max <number>', 'for incr: change nothing and exit with 1 if the result would be higher', parseBound)
     .option('--match <pattern>', 'for keys and list: only keys that match as a whole, where * stands for any text')
     .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)
     .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)
@@ -44,6 +46,7 @@ export function addCliCommand(program: Command): void {
   $ raftkv cli get a
   $ raftkv cli set photo --file cat.jpg
   $ raftkv cli get photo > copy.jpg                write only the raw value
+  $ raftkv cli decr stock --min 0                  take one, if one is left
   $ raftkv cli keys --match '*:cart:*'
   $ raftkv cli delete --prefix batch:
   $ raftkv cli locks                               show who holds each lock

@@ -74,6 +74,13 @@ export function integerParser(min: number, max: number): (text: string) => numbe
 /** memcached stores 32 bits with each item. */
 export const parseItemFlags = integerParser(0, 2 ** 32 - 1);
 
+/** Parses a bound of a counter, which is an unsigned 64-bit integer. */
+export function parseBound(text: string): bigint {
+  const max = 2n ** 64n - 1n;
+  if (/^\d{1,20}$/.test(text) && BigInt(text) <= max) return BigInt(text);
+  throw new InvalidArgumentError(`It must be an integer from 0 to ${max}.`);
+}
+
 /** Parses a node id or any other positive integer. */
 export function parseId(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a positive integer.');

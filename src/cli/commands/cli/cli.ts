@@ -42,6 +42,8 @@ export interface CliOptions extends TargetOptions, SignalOptions {
   readonly ttl?: number;
   readonly keepTtl?: boolean;
   readonly flags?: number;
+  readonly min?: bigint;
+  readonly max?: bigint;
   readonly match?: string;
   readonly keyBase64?: boolean;
   readonly prefix?: boolean;
@@ -189,9 +191,9 @@ function confirmation({ yes }: StoreRequest, ask: Ask | undefined): PrefixDeleti
 
 function requestOf(
   words: readonly string[],
-  { ttl, keepTtl, flags, match, keyBase64, prefix, exact, yes }: CliOptions,
+  { ttl, keepTtl, flags, min, max, match, keyBase64, prefix, exact, yes }: CliOptions,
 ): StoreRequest {
-  return { words, ttlSeconds: ttl, keepTtl, itemFlags: flags, match, keyBase64, prefix, exact, yes };
+  return { words, ttlSeconds: ttl, keepTtl, itemFlags: flags, min, max, match, keyBase64, prefix, exact, yes };
 }
 
 /** After `--`, a script may mean either: its data can be a dash, and it may put `--` before every key. */

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue, RaftkvError } from '../../../base/errors.ts';
 import { bytesText, formatCountWithNoun } from '../../../base/format.ts';
 import { KeyPattern } from '../../../base/key-pattern.ts';
-import type { Item, RaftkvClient, SetOptions, WriteOptions } from '../../../client/api.ts';
+import type { IncrOptions, Item, RaftkvClient, SetOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { AssembledClient, Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
@@ -73,7 +73,7 @@ interface StoreCommand {
       readonly pattern: KeyPattern | undefined;
     },
     args: readonly (string | Buffer)[],
-    write: SetOptions,
+    write: SetOptions & IncrOptions,
   ): Promise<StoreResult>;
 }
 
@@ -81,6 +81,8 @@ const OPTION_USAGE = / \[--.*/;
 const FLAGS_NOTE = 'Flags tell client libraries how a value is encoded. `get` shows them, and the default is 0.';
 const MATCH_NOTE =
   "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'. No other character is special.";
+const BOUND_NOTE =
+  'If the result would cross the bound, nothing changes, and the exit code is 1. In a transaction, `commit` checks the bound.';
 const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -154,16 +156,18 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       successOrFailureResult(await items.delete(argumentText(key)), 'deleted', 'not found'),
   },
   incr: {
-    usage: 'incr <key> [<by>] [--ttl <seconds>]',
+    usage: 'incr <key> [<by>] [--max <n>] [--ttl <seconds>]',
     summary: 'increment a counter, which starts at 0',
     example: 'incr visits 10',
+    note: BOUND_NOTE,
     isAllowedInTransaction: true,
     run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), parseAmount(argumentText(by)), write),
   },
   decr: {
-    usage: 'decr <key> [<by>] [--ttl <seconds>]',
+    usage: 'decr <key> [<by>] [--min <n>] [--ttl <seconds>]',
     summary: 'decrement a counter, but not below 0',
-    example: 'decr stock',
+    example: 'decr stock --min 0',
+    note: BOUND_NOTE,
     isAllowedInTransaction: true,
     run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), -parseAmount(argumentText(by)), write),
   },
@@ -339,17 +343,20 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (keyBase64) rest.forEach(checkBase64Key);
   if (prefix) return context.deletePrefix(parsePrefixToDelete(argumentText(rest[0]), keyBase64));
   const items = keyBase64 ? { ...client, ...context.base64Items } : (transaction.items ?? client);
-  const { itemFlags: flags, match } = request;
+  const { itemFlags: flags, min, max, match } = request;
   const warning =
     context.getFlags && flags === undefined && (name === 'set' || name === 'cas')
       ? await describeReplacedFlags(context.getFlags, argumentText(rest[0]), name === 'cas' ? rest[1] : undefined)
       : null;
   const pattern = match === undefined ? undefined : new KeyPattern(Buffer.from(match));
-  const result = await command.run({ ...context, items, exact, pattern }, args, {
+  const write = {
     ...(flags !== undefined && { flags }),
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
-  });
+    ...(min !== undefined && { min }),
+    ...(max !== undefined && { max }),
+  };
+  const result = await command.run({ ...context, items, exact, pattern }, args, write).catch(outOfBoundsResult);
   if (warning !== null && result.isSuccess) printWarning(warning);
   return result;
 }
@@ -430,12 +437,21 @@ function successOrFailureResult(isSuccess: boolean, successText: string, failure
   return { text: isSuccess ? successText : failureText, json: { done: isSuccess }, isSuccess };
 }
 
+/** A crossed bound is a result, like that of a failed `cas`. Rethrows any other error. */
+function outOfBoundsResult(error: unknown): StoreResult {
+  if (!(error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS')) throw error;
+  const { reason, key = '' } = error;
+  const text = `nothing was changed, because ${quoteWordIfNeeded(key)} would cross its bound`;
+  return { text, json: { done: false, reason, key }, isSuccess: false };
+}
+
 function remarkResult(text: string, json: unknown): StoreResult {
   return { text, json, isSuccess: true, parts: [{ text, isData: false }] };
 }
 
-async function count(items: ItemOperations, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
-  const value = (await items.incr(key, by, write)).toString();
+async function count(items: ItemOperations, key: string, by: bigint, options: IncrOptions): Promise<StoreResult> {
+  const value = (await items.incr(key, by, options))?.toString();
+  if (value === undefined) return successOrFailureResult(true, 'waits for `commit`, which checks the bound', '');
   // Use a string, because JSON numbers are exact only up to 2^53.
   return { text: value, json: { value }, isSuccess: true };
 }

@@ -1,12 +1,15 @@
 import { createDeferred } from '../../../base/abort.ts';
 import { closestMatch } from '../../../base/errors.ts';
-import type { Client, Transaction } from '../../../client/api.ts';
+import type { Client, IncrOptions, RaftkvClient, TransactionContext } from '../../../client/api.ts';
 import { ITEM_TEXT_BYTES_MAX } from '../../../config/bounded-input.ts';
 import { UsageError } from '../../terminal/output.ts';
 import { transactionTooLargeError } from './input-limits.ts';
 
 /** The single-item operations that work both inside and outside a transaction. */
-export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
+export interface ItemOperations extends Pick<Client, 'getItem' | 'set' | 'add' | 'delete'> {
+  /** Returns the new count, or null if only the commit determines it. */
+  incr(key: string, by: bigint, options: IncrOptions): Promise<bigint | null>;
+}
 
 /** A line was not run, because an earlier line has aborted its transaction. */
 export class SkippedLine extends UsageError {}
@@ -35,11 +38,11 @@ interface OpenTransaction {
 
 /** Adapts the callback-based `Client.transact` to the shell's `begin`, `commit` and `abort` commands. */
 export class ShellTransaction {
-  readonly #client: Client;
+  readonly #client: RaftkvClient;
   /** `failed` lasts until `commit` or `abort`, so that the remaining lines do not run outside the transaction. */
   #state: OpenTransaction | 'failed' | 'none' = 'none';
 
-  constructor(client: Client) {
+  constructor(client: RaftkvClient) {
     this.#client = client;
   }
 
@@ -91,7 +94,7 @@ export class ShellTransaction {
     const { promise: committed, resolve: commit } = createDeferred();
     const { promise: begun, resolve: begin } = createDeferred<ItemOperations>();
     let runs = 0;
-    const work = async (transaction: Transaction) => {
+    const work = async (transaction: TransactionContext) => {
       // `transact` reruns the callback after a conflict, but the user's commands cannot be replayed.
       if (++runs > 1) return false;
       begin(itemOperations(transaction));
@@ -133,7 +136,7 @@ const TRANSACTION_BYTES_MAX = ITEM_TEXT_BYTES_MAX;
 const KEY_OVERHEAD_BYTES = 1_024;
 
 /** Limits the memory that a script's input can make a transaction hold. A key's last write replaces the others. */
-function withMemoryLimit(transaction: Transaction): Pick<Transaction, 'getItem' | 'set'> {
+function withMemoryLimit(transaction: TransactionContext): Pick<TransactionContext, 'getItem' | 'set' | 'sum'> {
   const bytesOfKey = new Map<string, number>();
   let totalBytes = 0;
   const charge = (key: string, valueBytes: number) => {
@@ -151,11 +154,15 @@ function withMemoryLimit(transaction: Transaction): Pick<Transaction, 'getItem' 
       charge(key, Buffer.byteLength(value));
       transaction.set(key, value, options);
     },
+    sum(key, by, options) {
+      if (!bytesOfKey.has(key)) charge(key, 0);
+      transaction.sum(key, by, options);
+    },
   };
 }
 
-function itemOperations(transaction: Transaction): ItemOperations {
-  const { getItem, set } = withMemoryLimit(transaction);
+function itemOperations(transaction: TransactionContext): ItemOperations {
+  const { getItem, set, sum } = withMemoryLimit(transaction);
   return {
     getItem,
     async set(key, value, options) {
@@ -171,15 +178,15 @@ function itemOperations(transaction: Transaction): ItemOperations {
       transaction.delete(key);
       return true;
     },
-    async incr(key, by = 1, options) {
-      const item = await getItem(key);
-      const text = item?.value.toString() ?? '0';
+    async incr(key, by, options) {
+      // Reading the count would make buyers conflict, and a script could not tell that from "sold out".
+      if (options.min !== undefined || options.max !== undefined) {
+        sum(key, by, options);
+        return null;
+      }
+      const text = (await getItem(key))?.value.toString() ?? '0';
       if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is not a number`);
-      const sum = BigInt(text.trim()) + BigInt(by);
-      const value = sum < 0n ? 0n : BigInt.asUintN(64, sum);
-      // The TTL that was read is rounded up, so writing it back would keep a busy counter from ever expiring.
-      set(key, `${value}`, item === null ? { ttlSeconds: options?.ttlSeconds } : { flags: item.flags, keepTtl: true });
-      return value;
+      return transaction.incr(key, by, options);
     },
   };
 }

@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
 import { describeRepeat, parsePath } from '../../terminal/command.ts';
-import { parseId, parseItemFlags } from '../../terminal/options.ts';
+import { parseBound, parseId, parseItemFlags } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 import { readValueFile, tooManyWordsError } from './input-limits.ts';
 import { readWords } from './quoting.ts';
@@ -19,6 +19,10 @@ export interface StoreRequest {
   readonly keepTtl?: boolean | undefined;
   /** `--flags`. */
   readonly itemFlags?: number | undefined;
+  /** `--min`. */
+  readonly min?: bigint | undefined;
+  /** `--max`. */
+  readonly max?: bigint | undefined;
   /** `--match`. */
   readonly match?: string | undefined;
   /** `--key-base64`. */
@@ -35,8 +39,32 @@ export interface StoreRequest {
 
 /** Returns the options that a request uses. */
 export function flagsOf(request: StoreRequest): string[] {
-  const { ttlSeconds: ttl, keepTtl, itemFlags: flags, match, keyBase64, prefix, exact, yes, fileValue: file } = request;
-  const values = { ttl, 'keep-ttl': keepTtl, flags, match, 'key-base64': keyBase64, prefix, exact, yes, file };
+  const {
+    ttlSeconds: ttl,
+    keepTtl,
+    itemFlags: flags,
+    min,
+    max,
+    match,
+    keyBase64,
+    prefix,
+    exact,
+    yes,
+    fileValue: file,
+  } = request;
+  const values = {
+    ttl,
+    'keep-ttl': keepTtl,
+    flags,
+    min,
+    max,
+    match,
+    'key-base64': keyBase64,
+    prefix,
+    exact,
+    yes,
+    file,
+  };
   return Object.entries(values).flatMap(([name, value]) => (value === undefined || value === false ? [] : `--${name}`));
 }
 
@@ -65,6 +93,8 @@ const OPTIONS = {
   ttl: { type: 'string', multiple: true },
   file: { type: 'string', multiple: true },
   flags: { type: 'string', multiple: true },
+  min: { type: 'string', multiple: true },
+  max: { type: 'string', multiple: true },
   match: { type: 'string', multiple: true },
   'keep-ttl': { type: 'boolean' },
   'key-base64': { type: 'boolean' },
@@ -113,11 +143,26 @@ export function parseRequest(text: string): StoreRequest {
     const { values } = parseArgs({ args: optionWords, options: OPTIONS, allowPositionals: true });
     const ttlSeconds = parseOnly('--ttl', values.ttl, parseId);
     const itemFlags = parseOnly('--flags', values.flags, parseItemFlags);
+    const min = parseOnly('--min', values.min, parseBound);
+    const max = parseOnly('--max', values.max, parseBound);
     const match = parseOnly('--match', values.match, String);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = parseOnly('--file', values.file, (text) => readValueFile(parsePath(text, '--file')));
     const { 'keep-ttl': keepTtl, 'key-base64': keyBase64, prefix, exact, yes } = values;
-    return { words: positionals, ttlSeconds, keepTtl, itemFlags, match, keyBase64, prefix, exact, yes, fileValue };
+    return {
+      words: positionals,
+      ttlSeconds,
+      keepTtl,
+      itemFlags,
+      min,
+      max,
+      match,
+      keyBase64,
+      prefix,
+      exact,
+      yes,
+      fileValue,
+    };
   } catch (error) {
     if (error instanceof TypeError) throw new UsageError(error.message);
     throw error;
