@@ -11,7 +11,7 @@ import { rateLimitStore } from 'raftkv/rate-limit';
 import { sessionStore } from 'raftkv/session';
 import { enqueue, work } from './jobs.js';
 
-/** @typedef {{ id: string, articles: string[] }} Cart */
+/** @typedef {{ id: string, articles: string[], isOrdered?: boolean }} Cart */
 
 // To use other nodes than those of `raftkv spawn`: node examples/shop.js 8080 10.0.0.1:11211 10.0.0.2:11211
 const [, , port = '8080', ...addresses] = process.argv;
@@ -26,6 +26,8 @@ await store.add('stock:milk', '100');
 // A local mirror of the stock, so that browsing sends no requests to the cluster.
 const stock = await store.follow('stock:');
 
+const SESSION_SECONDS = 7 * 24 * 3600;
+
 const app = express();
 app.get('/', (_request, response) => {
   response.json(Object.fromEntries([...stock.items].map(([key, { value }]) => [key.slice(6), Number(value)])));
@@ -36,26 +38,34 @@ app.use(
     // A page view renews its session at most once a minute, and otherwise costs one read.
     store: sessionStore(store, { touchAfter: 60 }),
     secret: (await store.get('shop:secret')) ?? '',
-    cookie: { maxAge: 7 * 24 * 3600 * 1000, sameSite: 'lax' },
+    cookie: { maxAge: SESSION_SECONDS * 1000, sameSite: 'lax' },
     resave: false,
     saveUninitialized: false,
   }),
 );
 
-/** @param {express.Request} request @returns {session.Session & { cart?: Cart }} */
+/**
+ * A session is saved as a whole, so two tabs would overwrite each other's cart. It holds only the cart's key.
+ * @param {express.Request} request
+ * @returns {session.Session & { cartKey?: string }}
+ */
 const sessionOf = (request) => request.session;
 
-app.post('/cart/:article', (request, response) => {
+app.post('/cart/:article', async (request, response) => {
   const { article } = request.params;
   if (!stock.items.has(`stock:${article}`)) {
     response.status(404).json({ error: 'we never had that' });
     return;
   }
-  // An order has the id of its cart, so that a second click on "buy" does not create a second order.
   const visit = sessionOf(request);
-  visit.cart ??= { id: randomUUID(), articles: [] };
-  visit.cart.articles.push(article);
-  response.json(visit.cart.articles);
+  visit.cartKey ??= `cart:${randomUUID()}`;
+  /** @param {Cart | null} cart @returns {Cart} */
+  const addArticle = (cart) =>
+    cart === null || cart.isOrdered
+      ? { id: randomUUID(), articles: [article] }
+      : { ...cart, articles: [...cart.articles, article] };
+  const { articles } = await store.updateJson(visit.cartKey, addArticle, { ttlSeconds: SESSION_SECONDS });
+  response.json(articles);
 });
 
 // Behind a proxy, tell Express so, or all visitors share one limit: https://expressjs.com/en/guide/behind-proxies.html
@@ -66,33 +76,31 @@ const tenOrdersAnHour = rateLimit({
 });
 
 app.post('/orders', tenOrdersAnHour, async (request, response) => {
-  const { cart } = sessionOf(request);
-  if (cart === undefined) {
-    response.status(400).json({ error: 'the cart is empty' });
-    return;
-  }
-  await placeOrder(cart);
-  delete sessionOf(request).cart;
-  response.status(201).json({ order: cart.id });
+  const { cartKey } = sessionOf(request);
+  const order = cartKey === undefined ? null : await placeOrder(cartKey);
+  if (order === null) response.status(400).json({ error: 'the cart is empty' });
+  else response.status(201).json({ order });
 });
 
-class SoldOut extends Error {}
-
 /**
- * Removes all articles from the stock atomically, or none of them.
- * @param {Cart} cart
+ * Removes all articles from the stock atomically, or none of them. Returns the order's id, or null without a cart.
+ * @param {string} cartKey
  */
-async function placeOrder({ id, articles }) {
-  await store.transact(async (transaction) => {
-    if ((await transaction.get(`order:${id}`)) !== null) return;
-    for (const article of articles) {
-      const left = Number(await transaction.get(`stock:${article}`));
-      if (left === 0) throw new SoldOut(`there is no ${article} left`);
-      transaction.set(`stock:${article}`, `${left - 1}`);
-    }
+function placeOrder(cartKey) {
+  return store.transact(async (transaction) => {
+    /** @type {Cart | null} */
+    const cart = await transaction.getJson(cartKey);
+    if (cart === null) return null;
+    const { id, articles, isOrdered } = cart;
+    // A second click on "buy" does not create a second order.
+    if (isOrdered) return id;
+    // The cluster checks the stock, so buyers of one article do not conflict.
+    for (const article of articles) transaction.sum(`stock:${article}`, -1, { min: 0 });
+    transaction.setJson(cartKey, { ...cart, isOrdered: true }, { keepTtl: true });
     transaction.setJson(`order:${id}`, articles);
     // No order is left without a confirmation, even if this process dies right after the commit.
     enqueue(transaction, 'confirmations', { order: id });
+    return id;
   });
 }
 
@@ -105,10 +113,11 @@ const working = work(store, 'confirmations', { signal: stopping.signal }, async 
 
 /** @type {express.ErrorRequestHandler} */
 const reportError = (error, _request, response, next) => {
-  if (error instanceof SoldOut) response.status(409).json({ error: error.message });
-  // No majority of the nodes is reachable. Retrying with the same cart is safe.
-  else if (error instanceof RaftkvError) response.status(503).json({ error: error.code });
-  else next(error);
+  if (!(error instanceof RaftkvError)) next(error);
+  else if (error.reason === 'OUT_OF_BOUNDS')
+    response.status(409).json({ error: `there is not enough ${error.key?.slice('stock:'.length)}` });
+  // No majority of the nodes is reachable. Ordering the same cart again is safe.
+  else response.status(503).json({ error: error.code });
 };
 app.use(reportError);
 

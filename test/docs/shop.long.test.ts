@@ -68,6 +68,30 @@ it('sells only its stock, confirms each order, and enforces its rate limit, whil
   expect(await idsUnder('confirmed:')).toEqual(await idsUnder('order:'));
 });
 
+it('keeps what several tabs add to a cart, and orders it once', async () => {
+  const single = await startCluster({ nodes: 1, inProcess: true });
+  onTestFinished(() => single.stop());
+  const shops = await Promise.all([openShop(single), openShop(single)]);
+  const post = (tab: number, path: string, cookie = '') =>
+    fetch(`${shops[tab % 2]?.address}${path}`, { method: 'POST', headers: { cookie } });
+  const first = await post(0, '/cart/milk');
+  await first.text();
+  const cookie = first.headers.get('set-cookie')?.split(';')[0];
+  const inTabs = (count: number, path: string) =>
+    Promise.all(Array.from({ length: count }, async (_, tab) => (await post(tab, path, cookie)).json()));
+
+  await inTabs(9, '/cart/milk');
+  const [order, ...repeats] = await inTabs(3, '/orders');
+  expect(repeats).toEqual([order, order]);
+  const store = connect({ nodes: single.addresses });
+  onTestFinished(() => store.close());
+  expect([...(await store.listJson('order:')).values()]).toEqual([Array(10).fill('milk')]);
+  expect(await store.get('stock:milk')).toBe('90');
+  expect(await inTabs(1, '/cart/tea')).toEqual([['tea']]);
+  expect(await inTabs(1, '/orders')).not.toEqual([order]);
+  expect(await store.get('stock:tea')).toBe('4');
+});
+
 it('stops without waiting for its calls to time out while the cluster is down', async () => {
   const CALL_TIMEOUT_MS = 15_000;
   const single = await startCluster({ nodes: 1, inProcess: true });
