@@ -178,12 +178,17 @@ class Store:
         print(store.sum('visits', -2))  # 3
         store.delete('visits')
 
+        from raftkv import RaftkvError
+
         def buy(name):
-            def change(seats):
-                if int(seats) == 0:
-                    return []
-                return [{'op': 'decr', 'key': 'seats'}, {'op': 'add', 'key': f'order:{name}', 'value': 'paid'}]
-            return 'sold' if store.transact(['seats'], change) else 'sold out'
+            take_seat = {'op': 'sumdown', 'key': 'seats', 'min': 0}
+            try:
+                store.commit([take_seat, {'op': 'add', 'key': f'order:{name}', 'value': 'paid'}])
+                return 'sold'
+            except RaftkvError as error:
+                if error.reason != 'outOfBounds':
+                    raise
+                return 'sold out'
 
         store.set('seats', '1')
         print(buy('ada'))  # sold
@@ -222,7 +227,7 @@ class Store:
         self._headers = {'Authorization': f'Basic {login}'} if user else {}
 
     def get(self, key):
-        """Returns an Item, or None. A counter's value can end in spaces, which int() ignores."""
+        """Returns an Item, or None."""
         response = _expect(self._send('GET', _path(key)), 200, 404)
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
 
@@ -247,8 +252,13 @@ class Store:
         self._write('DELETE', _path(key), (204, 404), request_id)
 
     def sum(self, key, by=1, *, request_id=None, **options):
-        """Adds to a counter, which starts and stops at 0, and returns the new number. Takes `ttl` for a new counter."""
-        operation = {'op': 'sumup' if by >= 0 else 'sumdown', 'key': key, 'by': str(abs(by)), **options}
+        """Adds to a counter, which starts and stops at 0, and returns the new number. Takes `ttl` for a new counter.
+
+        Takes `min` for a decrease, or `max` for an increase. If the result would cross that bound, it changes nothing,
+        and raises NOT_COMMITTED with the reason 'outOfBounds'.
+        """
+        is_decrease = by < 0 or (by == 0 and 'min' in options)
+        operation = {'op': 'sumdown' if is_decrease else 'sumup', 'key': key, 'by': str(abs(by)), **options}
         [total] = self._commit([operation], request_id)
         return int(total)
 

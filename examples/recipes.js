@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hold, keyPart, lead, lock } from 'raftkv';
+import { hold, keyPart, lead, lock, RaftkvError } from 'raftkv';
 
 /** @import { Fenced, Lock, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
 /** @typedef {Lock & Fenced<RaftkvClient>} HeldLock */
@@ -70,6 +70,7 @@ export async function runScheduler(store, runNextJob, signal) {
 }
 
 /**
+ * In `job`, read busy counters with `store.get`. With `transaction.get`, every change would rerun the job.
  * @param {RaftkvClient} store
  * @param {string} name
  * @param {{ periodMs: number, ttlSeconds?: number, signal?: AbortSignal }} options
@@ -103,13 +104,20 @@ export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, s
 
 /** @param {RaftkvClient} store @param {string} from @param {string} to @param {number} amount */
 export async function transfer(store, from, to, amount) {
-  return store.transact(async (transaction) => {
-    const balance = Number(await transaction.get(from));
-    if (balance < amount) return false;
-    transaction.set(from, `${balance - amount}`);
-    transaction.set(to, `${Number(await transaction.get(to)) + amount}`);
+  if (!Number.isSafeInteger(amount) || amount < 0) throw new RangeError('amount must be a non-negative integer');
+  // Two sums of one key would cancel out, whatever the balance.
+  if (from === to) return Number(await store.get(from)) >= amount;
+  try {
+    await store.transact(async (transaction) => {
+      transaction.sum(from, -amount, { min: 0 });
+      // With a bound, this balance cannot wrap around at 2^64.
+      transaction.sum(to, amount, { min: 0 });
+    });
     return true;
-  });
+  } catch (error) {
+    if (error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS' && error.key === from) return false;
+    throw error;
+  }
 }
 
 /** @param {RaftkvClient} store @param {{ id: string, email: string }} user */
@@ -127,14 +135,20 @@ export async function saveUser(store, user) {
 
 /** @param {RaftkvClient} store @param {{ id: string, lines: { product: string, count: number }[] }} order */
 export async function placeOrder(store, order) {
-  await store.transact(async (transaction) => {
-    for (const { product, count } of order.lines) {
-      const stock = Number(await transaction.get(`stock:${keyPart(product)}`)) - count;
-      if (stock < 0) throw new Error(`there is not enough ${product}`);
-      transaction.set(`stock:${keyPart(product)}`, `${stock}`);
-    }
-    transaction.setJson(`order:${keyPart(order.id)}`, order);
-  });
+  if (order.lines.some(({ count }) => !Number.isSafeInteger(count) || count < 0))
+    throw new RangeError('each count must be a non-negative integer');
+  /** @param {string} product */
+  const stockKey = (product) => `stock:${keyPart(product)}`;
+  try {
+    await store.transact(async (transaction) => {
+      for (const { product, count } of order.lines) transaction.sum(stockKey(product), -count, { min: 0 });
+      transaction.setJson(`order:${keyPart(order.id)}`, order);
+    });
+  } catch (error) {
+    if (!(error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS')) throw error;
+    const line = order.lines.find(({ product }) => stockKey(product) === error.key);
+    throw new Error(`there is not enough ${line?.product}`);
+  }
 }
 
 /** @param {RaftkvClient} store @param {string} name @param {string} address */

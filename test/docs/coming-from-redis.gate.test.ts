@@ -22,8 +22,8 @@ const code = `import { connect } from 'raftkv';\n${blocks.join('\n')}`.replaceAl
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
 const file = join(folder, 'recipes.mjs');
-writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey };`);
-const { connect, runOnce, withSlot, publish, subscribe, orderKey } = await import(file).finally(() =>
+writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey, take };`);
+const { connect, runOnce, withSlot, publish, subscribe, orderKey, take } = await import(file).finally(() =>
   rmSync(folder, { recursive: true }),
 );
 
@@ -61,6 +61,14 @@ it('lists inverted keys newest first', async () => {
   const store = newClient();
   for (const number of [1, 9n, 10, 1_800_000_000_000]) await store.setJson(orderKey(number), Number(number));
   expect([...(await store.listJson('order:', { limit: 3 })).values()]).toEqual([1_800_000_000_000, 10, 9]);
+});
+
+it('takes exactly what is left, as the Lua script does', async () => {
+  await newClient().set('seats', '3');
+  const results = await concurrently(5, () => take(newClient(), 'seats'));
+  expect(results.sort()).toEqual([0n, 1n, 2n, null, null]);
+  await newClient().set('seats', 'many');
+  await expect(take(newClient(), 'seats')).rejects.toMatchObject({ reason: 'NOT_A_NUMBER' });
 });
 
 describe('idempotency keys', () => {

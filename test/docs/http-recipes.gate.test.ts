@@ -14,7 +14,7 @@ function testedBlocks(page: string): string[] {
   return Array.from(text.matchAll(/^```\w+ tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
 }
 
-const [curlLoop = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
+const [curlLoop = '', purchase = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
 
@@ -92,6 +92,12 @@ describe.skipIf(!hasCurl)('the retry loop in curl', () => {
   it('fails if no node responds', async () => {
     expect((await run(curlLoop.replace('--retry 2', ''), Array(3).fill(closedPort()))).status).not.toBe(0);
   });
+});
+
+it.skipIf(!hasCurl)('the purchase in curl sells exactly the seats that are left', async () => {
+  await fetch(`http://127.0.0.1:${httpPorts[0]}/items/seats`, { method: 'PUT', body: '2' });
+  const responses = await Promise.all([1, 2, 3].map(async () => JSON.parse((await run(purchase, httpPorts)).stdout)));
+  expect(responses.map(({ results, reason }) => results?.[0] ?? reason).sort()).toEqual(['0', '1', 'outOfBounds']);
 });
 
 describe.skipIf(!hasCurl)('the script that claims a job', () => {

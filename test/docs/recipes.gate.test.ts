@@ -2,7 +2,14 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { type Client, connect, counter, type Lock, type TransactionContext } from '../../src/library/main.ts';
+import {
+  connect,
+  counter,
+  keyPart,
+  type Lock,
+  type RaftkvClient,
+  type TransactionContext,
+} from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
 /** Runs the functions of examples/recipes.js, which the guides show, against one real cluster. */
@@ -12,8 +19,8 @@ const EXAMPLE = join(root, 'examples/recipes.js');
 const recipes = await import(EXAMPLE);
 
 let cluster: Cluster;
-let store: Client;
-const clients: Client[] = [];
+let store: RaftkvClient;
+const clients: RaftkvClient[] = [];
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   cluster = await startCluster({ inProcess: true });
@@ -24,7 +31,7 @@ afterAll(async () => {
   await cluster?.stop();
 });
 
-function newClient(): Client {
+function newClient(): RaftkvClient {
   const client = connect({ nodes: cluster.addresses });
   clients.push(client);
   return client;
@@ -216,6 +223,89 @@ describe('the recipe', () => {
     await withoutLeader(Promise.all(moves));
     expect([...(await store.getMany(accounts)).values()]).toEqual(['200', '50', '50']);
     expect(await recipes.transfer(store, 'account:3', 'account:1', 51)).toBe(false);
+  });
+
+  it.each([-1, 0.5, Number.NaN, 2 ** 53, '1', undefined])('for transfers and orders rejects %j', async (count) => {
+    const keys = ['stock:pears', 'stock:plums'];
+    await Promise.all(keys.map((key) => store.set(key, '5')));
+    await expect(recipes.transfer(store, ...keys, count)).rejects.toThrow(RangeError);
+    const lines = [
+      { product: 'pears', count: 1 },
+      { product: 'plums', count },
+    ];
+    await expect(recipes.placeOrder(store, { id: 'invalid', lines })).rejects.toThrow(RangeError);
+    expect([...(await store.getMany([...keys, 'order:invalid'])).values()]).toEqual(['5', '5']);
+  });
+
+  it('for transfers needs the balance even if both accounts are the same', async () => {
+    await store.set('own', '5');
+    expect(await recipes.transfer(store, 'own', 'own', 5)).toBe(true);
+    expect(await recipes.transfer(store, 'own', 'own', 6)).toBe(false);
+    expect(await store.get('own')).toBe('5');
+  });
+
+  it('for transfers loses nothing to an account that is full, and creates nothing from a missing one', async () => {
+    const full = `${2n ** 64n - 1n}`;
+    await Promise.all([store.set('payer', '5'), store.set('full', full)]);
+    await expect(recipes.transfer(store, 'payer', 'full', 1)).rejects.toMatchObject({ key: 'full' });
+    expect(await recipes.transfer(store, 'nobody', 'payer', 1)).toBe(false);
+    expect([...(await store.getMany(['payer', 'full', 'nobody'])).values()]).toEqual(['5', full]);
+  });
+
+  it('for transfers and orders never conflicts on a busy counter', async () => {
+    await Promise.all([store.set('stock:busy', '20'), store.set('busy', '20')]);
+    const client = newClient();
+    let runs = 0;
+    const counting = {
+      transact: (work: (transaction: TransactionContext) => Promise<unknown>) =>
+        client.transact((transaction) => {
+          runs++;
+          return work(transaction);
+        }),
+    };
+    const calls = Array.from({ length: 20 }, (_, i) => [
+      recipes.placeOrder(counting, { id: `busy${i}`, lines: [{ product: 'busy', count: 1 }] }),
+      recipes.transfer(counting, 'busy', 'payee', 1),
+    ]);
+    await Promise.all(calls.flat());
+    expect(runs).toBe(40);
+    expect([...(await store.getMany(['stock:busy', 'busy', 'payee'])).values()]).toEqual(['0', '0', '20']);
+    await store.deleteAll('order:busy');
+  });
+
+  it('for orders adds up the lines of one product, and names it as the customer did', async () => {
+    const app = connect({ nodes: cluster.addresses, keyPrefix: 'app:' });
+    clients.push(app);
+    await app.set(`stock:${keyPart('green tea')}`, '3');
+    const lines = Array(2).fill({ product: 'green tea', count: 2 });
+    await expect(recipes.placeOrder(app, { id: '1', lines })).rejects.toThrow('there is not enough green tea');
+    expect(await app.get('order:1')).toBeNull();
+  });
+
+  it('for cron jobs, as the guide shows it, delivers reports beside a busy sale', async () => {
+    const guide = readFileSync(join(root, 'docs/guides/locks.md'), 'utf8');
+    const [code = ''] = /^await runEveryPeriod[\s\S]*?^}\);/m.exec(guide) ?? [];
+    const shop = connect({ nodes: cluster.addresses, keyPrefix: 'sale:' });
+    clients.push(shop);
+    await shop.set('stock:tea', '1000000000');
+    const buy = () => recipes.placeOrder(shop, { id: 'last', lines: [{ product: 'tea', count: 1 }] });
+    const stop = new AbortController();
+    const buyers = Array.from({ length: 8 }, async () => {
+      while (!stop.signal.aborted) await buy();
+    });
+    // On any machine, the stock then changes between each read and its commit.
+    const buildReport = (_date: Date, left: string) => buy().then(() => left);
+    const scope = { store: shop, runEveryPeriod: recipes.runEveryPeriod, signal: stop.signal, buildReport };
+    const body = `return (async () => { ${code.replace('86_400_000', '50')} })()`;
+    const reporting = new Function(...Object.keys(scope), body)(...Object.values(scope));
+    try {
+      await until('three reports', async () => (await shop.list('report:')).size >= 3 || undefined);
+    } finally {
+      stop.abort();
+      await Promise.all([reporting, ...buyers]);
+    }
+    const counts = [...(await shop.list('report:')).values()].map(({ value }) => Number(value));
+    expect(counts).toEqual([...new Set(counts)].sort((a, b) => b - a));
   });
 
   it('for an index maps each address to exactly one user', async () => {

@@ -42,13 +42,14 @@ const CALLED_RECIPES = [
 const DECLARATIONS = `
   ${NOT_INSTALLED.map((name) => `declare module '${name}';`).join('\n')}
   ${CALLED_RECIPES.map((name) => `declare const ${name}: typeof import('./recipes.js').${name};`).join('\n')}
+  declare const RaftkvError: typeof import('raftkv').RaftkvError;
   declare const randomUUID: typeof import('node:crypto').randomUUID;
   declare const readFileSync: typeof import('node:fs').readFileSync;
   declare const sleep: typeof import('node:timers/promises').setTimeout;
   declare const keyv: import('keyv').Keyv;
   declare const sessions: object, fastifyCookie: object, fastifySession: object;
   declare const app: { register(plugin: object, options?: object): Promise<void> };
-  declare function buildReport(date: Date): Promise<string>;
+  declare function buildReport(date: Date, stock: string | null): Promise<string>;
   declare function onStale(error: unknown): void;
   declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
 

@@ -27,8 +27,9 @@ const REMEDIES: Record<ErrorReason, string> = {
   UNREACHABLE: 'Check the addresses and the network. `raftkv status` shows whether the nodes are running.',
   NO_QUORUM: 'Run `raftkv status`, and start the nodes that are down.',
   CONTENTION:
-    'To change a busy counter, use transaction.sum, with min or max if it has a limit. To only report it, read it with ' +
-    'store.get, which does not conflict. Otherwise shorten the transaction, or have all writers of the key take a lock.',
+    'To change a busy counter, use transaction.sum, with min or max if it has a limit. For a report, read it with ' +
+    'store.get instead of transaction.get: that read does not conflict. Otherwise, shorten the transaction, or have ' +
+    'all writers of the key take a lock.',
   BACKLOG: 'Make fewer calls at a time, or raise timeoutMs.',
   ABORTED: 'Try again with a new signal.',
   CLOSED: 'Connect again.',
