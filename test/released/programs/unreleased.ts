@@ -1,7 +1,7 @@
-import { type Client, type IncrOptions, RaftkvError } from 'raftkv';
+import { type Client, type IncrOptions, type RaftkvClient, RaftkvError } from 'raftkv';
 
 /** Uses what this release added to the package: it must compile with every later one. It is never run. */
-export async function sellSeat(store: Client, order: string): Promise<string | undefined> {
+export async function sellSeat(store: RaftkvClient, order: string): Promise<string | undefined> {
   try {
     await store.transact(async (transaction) => {
       transaction.sum('seats', -1, { min: 0 });
