@@ -1,4 +1,4 @@
-import { readdirSync, renameSync, rmSync } from 'node:fs';
+import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { type Cluster, createCluster, startCluster, untilAllVote } from '../support/cluster.ts';
@@ -50,6 +50,18 @@ it('a backup restored on every node serves nowhere, until the operator follows t
   await untilAllVote(cluster);
   expect(await colorIn(cluster)).toBe('green');
   expect(cluster.lines().join('\n')).not.toContain('QUORUM_LOST');
+});
+
+it('a member that has lost its meta file does not give two restored nodes a majority each', async () => {
+  const cluster = await restoreOn([1, 2], 3);
+  mkdirSync(cluster.directory(3), { recursive: true });
+  writeFileSync(join(cluster.directory(3), 'meta'), '');
+  await Promise.all([1, 2, 3].map((id) => cluster.start(id)));
+  await expect.poll(async () => (await cluster.status(3))?.clusterId).toMatch(/./);
+  const joined = await cluster.status(3);
+  const other = (await cluster.status(1))?.clusterId === joined?.clusterId ? 2 : 1;
+  await expect.poll(async () => (await cluster.status(3 - other))?.leader).toBe(3 - other);
+  await expectWaiting(cluster, other, /was restored/);
 });
 
 it('a restored node waits for a majority, also after a restart, but not for the minority', async () => {

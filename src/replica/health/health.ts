@@ -97,7 +97,7 @@ export class HealthReporter extends Component {
 
   /** Describes a restored node that lacks its majority, with the causes and the remedy, or is empty. */
   get #restoreWait(): string {
-    const wait = describeRestoreWait(this.core, this.#connectedPeers.lifecycles);
+    const wait = describeRestoreWait(this.core, this.#connectedPeers.lifecyclesInCluster());
     if (wait === '') return '';
     const absent = describeAbsentMembers(this.core, this.context);
     return `${wait}${absent === '' ? '' : `; ${absent}`}. ${RESTORE_WAIT_REMEDY}`;
@@ -174,7 +174,8 @@ export class HealthReporter extends Component {
     // Each reconnect detects the divergence again. Keep the logged state in between so that it is logged only once.
     const difference = this.#logDifference;
     if (difference !== '') this.#logOnce('error', { code: 'DIVERGED', remedy: LOG_MISMATCH_REMEDY }, difference);
-    const restoreWait = ownInvitation(core) === null ? '' : describeRestoreWait(core, this.#connectedPeers.lifecycles);
+    const restoreWait =
+      ownInvitation(core) === null ? '' : describeRestoreWait(core, this.#connectedPeers.lifecyclesInCluster());
     this.#logOnce('warn', { remedy: RESTORE_WAIT_REMEDY }, restoreWait);
     this.#logOnce('warn', { remedy: `raftkv member update ${core.id}` }, this.#addressMismatch);
     this.#logOnce('warn', { remedy: 'raftkv upgrade finish' }, this.#lowLevel);

@@ -168,7 +168,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   #becomeEligibleIfDue(): void {
-    if (!this.#isEligibilityDue || isWaitingForMembers(this.core, this.#connectedPeers.lifecycles)) return;
+    if (!this.#isEligibilityDue || isWaitingForMembers(this.core, this.#connectedPeers.lifecyclesInCluster())) return;
     this.#isEligibilityDue = false;
     const change = { lifecycle: 'normal', directoryId: this.core.eligibility.directoryId } as const;
     this.context.logger.info(

@@ -4,7 +4,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import { configuredDirectoryIdOf } from '../../raft/eligibility.ts';
 import { findMemberDetail, members } from '../../raft/state/configuration.ts';
-import { type ClusterId, type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
+import {
+  type ClusterId,
+  type Configuration,
+  NO_CLUSTER,
+  NO_NODE,
+  type NodeAddress,
+  type NodeId,
+} from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { ContextWithMutable } from '../context.ts';
@@ -151,6 +158,11 @@ export class ConnectedPeers extends Component {
 
   receive(peer: NodeId, message: LifecycleMessage): void {
     this.lifecycles.set(peer, message);
+  }
+
+  /** Leaves out the peers that have not joined this cluster, such as one that lost its `meta`. */
+  lifecyclesInCluster(): ReadonlyMap<NodeId, LifecycleMessage> {
+    return new Map([...this.lifecycles].filter(([id]) => this.clusterIds.get(id) !== NO_CLUSTER));
   }
 
   /** Returns the connected peers whose lifecycle messages show that they have lost data. */
