@@ -216,6 +216,7 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     identity: { ...nodeIdentityOf(config, node, version), files: filesOf(assembly) },
     listedNodes: config.nodes,
     read,
+    access: secrets.access,
     denials: assembly.denials,
     stalls: assembly.stalls,
     getDiagnostics: () => assembly.diagnostics,
@@ -231,7 +232,6 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     port: node.adminPort,
     tls: secrets.tls.admin,
     credentials: secrets.access.credentials,
-    access: secrets.access,
     getWarnings: () => ({ memoryWarning: memoryWarningOf(config), httpWarning: assembly.httpWarning }),
   });
   closers.push(async () => feed.stop());

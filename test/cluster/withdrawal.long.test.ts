@@ -71,6 +71,7 @@ it('a node without an authFile serves no data while the majority has one, but ke
   const expectClosed = async () => {
     for (const login of [null, ADMIN]) expect(await waysIn(3, login)).toEqual([]);
     expect(await converse(3, 'watch mutations\r\n')).toBe('SERVER_ERROR node is out of service\r\n');
+    expect((await httpsGet(cluster.node(3).adminPort, '/readyz', null)).resume().statusCode).toBe(503);
     expect(await waysIn(1, ADMIN)).toEqual(EVERY_WAY);
     // A text client's login is a `set`.
     expect(await (await cluster.connect(1)).get('login')).toBeNull();

@@ -296,7 +296,7 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/', readOnlyRoute('monitor', () => pageResponse(() => options.page('page')))],
     ['/learn', readOnlyRoute('monitor', () => pageResponse(() => options.page('learn')))],
     ['/livez', readOnlyRoute('none', () => ({ status: 200, body: { live: true } }))],
-    ['/readyz', getAndHead('none', createReadinessHandler(readiness))],
+    ['/readyz', getAndHead('none', createReadinessHandler(readiness, options.access))],
     [
       '/status',
       readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await buildStatusBody(options, caller) })),
@@ -382,9 +382,14 @@ function getAndHead(permission: Endpoint['permission'], handle: Handler): Route 
   return { GET: { permission, handle }, HEAD: { permission, handle } };
 }
 
-function createReadinessHandler(readiness: ReadinessWatch): Handler {
+/**
+ * A node that refuses all data for lack of an `authFile` must get no clients. It is still ready in `/status`, because it
+ * votes, and a rolling restart that turns passwords on has to reach it.
+ */
+function createReadinessHandler(readiness: ReadinessWatch, access: ClusterAccess | undefined): Handler {
   return (request, response) => {
-    const sendReadiness = ({ ready, reason }: Readiness) => {
+    const sendReadiness = (ofReplica: Readiness) => {
+      const { ready, reason } = access?.refusesData ? { ready: false, reason: access.warning } : ofReplica;
       request.socket.off('end', respondNow);
       if (response.headersSent) return;
       sendResponse(response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
