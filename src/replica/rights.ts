@@ -22,6 +22,21 @@ export function toRights(rights: Iterable<string>): Rights {
 
 export function includesRight(rights: Rights, right: string): boolean {
   // Only the last one that does not sort after it can include it.
+  const candidate = rights[countUpTo(rights, right) - 1];
+  return candidate !== undefined && right.startsWith(candidate);
+}
+
+/** Returns the part of `rights` that `scope` includes. */
+export function rightsWithin(rights: Rights, scope: string): Rights {
+  if (includesRight(rights, scope)) return [scope];
+  const start = countUpTo(rights, scope);
+  let end = start;
+  while (rights[end]?.startsWith(scope)) end++;
+  return rights.slice(start, end);
+}
+
+/** Counts the rights that do not sort after `right`. */
+function countUpTo(rights: Rights, right: string): number {
   let low = 0;
   let high = rights.length;
   while (low < high) {
@@ -29,8 +44,7 @@ export function includesRight(rights: Rights, right: string): boolean {
     if ((rights[middle] ?? '') <= right) low = middle + 1;
     else high = middle;
   }
-  const candidate = rights[low - 1];
-  return candidate !== undefined && right.startsWith(candidate);
+  return low;
 }
 
 export function areSameRights(a: Rights, b: Rights): boolean {

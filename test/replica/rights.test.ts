@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { agreeOnRights, commonRights, includesRight, toRights } from '../../src/replica/rights.ts';
+import { agreeOnRights, commonRights, includesRight, rightsWithin, toRights } from '../../src/replica/rights.ts';
 import { SEED } from '../support/seed.ts';
 
 const right = fc.string({ unit: fc.constantFrom('a', 'b', '😀'), maxLength: 3 });
@@ -14,6 +14,7 @@ it('a right includes those that start with it', () =>
       expect(includesRight(toRights(a), wanted)).toBe(allows(a, wanted));
       const common = commonRights(toRights(a), toRights(b));
       expect(includesRight(common, wanted)).toBe(allows(a, wanted) && allows(b, wanted));
+      expect(rightsWithin(toRights(a), wanted)).toEqual(commonRights(toRights(a), [wanted]));
     }),
   ));
 

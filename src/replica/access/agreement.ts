@@ -44,7 +44,8 @@ export class AccessAgreement extends Component {
   setRights(rights: Rights): void {
     this.#own = rights;
     // Nobody can agree to new files without a majority, and they may be how an operator logs in to repair it.
-    if (this.core.leader === NO_NODE) this.#enforce(ALL_RIGHTS);
+    const { leader, id } = this.core;
+    if (leader !== id && !this.#peers.has(leader)) this.#enforce(ALL_RIGHTS);
     this.#broadcast('accessReport');
     this.#countVotes();
   }
@@ -61,6 +62,8 @@ export class AccessAgreement extends Component {
     const exchangesRights = protocolMax >= ACCESS_PROTOCOL;
     this.#peers.set(peer, exchangesRights);
     this.#reports.delete(peer);
+    // A learner keeps its leader while it is cut off.
+    if (peer === this.core.leader) this.#enforce(this.#agreed);
     for (const peers of Object.values(this.#unsent)) if (exchangesRights) peers.add(peer);
     this.#countVotes();
     this.#sendUnsent();
@@ -112,7 +115,7 @@ export class AccessAgreement extends Component {
    */
   #findMatchingNodes(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, Rights>, agreed: Rights): NodeId[] {
     // A cluster without logins has nothing to decide, and so nothing to write to disk.
-    if (areSameRights(agreed, ALL_RIGHTS)) return [];
+    if ([...votes.values()].every((vote) => areSameRights(vote, ALL_RIGHTS))) return [];
     const { term, sequence, ids } = this.#referenceOfAgreed;
     const isNewest = term === this.#reference.term && sequence === this.#reference.sequence;
     const isUnchanged = isNewest && areSameRights(agreed, this.#agreed);

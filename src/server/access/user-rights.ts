@@ -6,7 +6,7 @@
  *   user "NAME" read PREFIX, user "NAME" write PREFIX, user "NAME" flush, user "NAME" monitor, user "NAME" admin
  */
 import { scrypt } from 'node:crypto';
-import { commonRights, includesRight, type Rights } from '../../replica/rights.ts';
+import { commonRights, includesRight, type Rights, rightsWithin } from '../../replica/rights.ts';
 import { ANONYMOUS, type Credential } from './credentials.ts';
 import { Grants, NO_PERMISSIONS, type Permissions } from './grants.ts';
 
@@ -45,9 +45,9 @@ export function grantedRightsOf(name: string, permissions: Permissions | null): 
 /** Returns the user's grants that are in both lists, or null if `agreed` takes none away. */
 export function narrowGrants(name: string, own: Rights, agreed: Rights): Grants | null {
   const scope = scopeOf(name);
-  const ownOfUser = commonRights(own, [scope]);
-  if (ownOfUser.every((right) => includesRight(agreed, right))) return null;
-  const left = commonRights(ownOfUser, agreed).map((right) => right.slice(scope.length));
+  const [ownOfUser, agreedOfUser] = [rightsWithin(own, scope), rightsWithin(agreed, scope)];
+  if (ownOfUser.every((right) => includesRight(agreedOfUser, right))) return null;
+  const left = commonRights(ownOfUser, agreedOfUser).map((right) => right.slice(scope.length));
   const prefixesOf = (kind: string) =>
     left.filter((right) => right.startsWith(kind)).map((right) => right.slice(kind.length));
   const admin = left.includes('admin') ? 'full' : left.includes('monitor') ? 'monitor' : 'none';

@@ -80,6 +80,18 @@ describe('the agreement on rights', () => {
     expect([agreed.get(1), agreed.get(3)]).toEqual([NEW, NEW]);
   });
 
+  it('needs no login while one node has passwords and a second restarts to get them', async () => {
+    const { cluster, agreed, push } = await start();
+    await push(ALL_RIGHTS, 1, 2, 3);
+    await push(NEW, 1);
+    cluster.kill(2);
+    await cluster.run(ELECTION_MS);
+    await push(NEW, 1);
+    expect(agreed.get(3)).toEqual(ALL_RIGHTS);
+    await push(NEW, 3);
+    expect(agreed.get(3)).toEqual(NEW);
+  });
+
   it('is dropped only by a node that reloads its files without a leader, until it has one again', async () => {
     const { cluster, agreed, push } = await start();
     await push(NEW, 1, 2);
