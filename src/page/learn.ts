@@ -179,7 +179,7 @@ async function copyLink(): Promise<void> {
 /** A new live cluster starts running. A saved run waits at the moment at which it was saved. */
 function openLink(): void {
   const { position: linked, problem } = parseUrlHash(location.hash);
-  const starts = linked.userCommands?.length === 0 && !prefersReducedMotion();
+  const starts = linked.lesson === 0 && linked.userCommands?.length === 0 && !prefersReducedMotion();
   navigateTo(linked, starts ? runningClock() : null);
   const rejected = simulation.outputs.slice(position.commandsPlayed).find(({ isRejected }) => isRejected);
   const rejection = rejected && `The link's command "${rejected.command}" was skipped: ${rejected.lines.join(' ')}.`;

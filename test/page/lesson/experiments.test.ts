@@ -15,7 +15,7 @@ describe("the lessons' experiments", () => {
     new player.Simulation(player.commandsOf(position), position.deletedLesson);
 
   it.each(lessons)('start at the first step that differs, and end at the result: $id', ({ id, number, then }) => {
-    const { trail, result } = experimentOf(player, id);
+    const { trail } = experimentOf(player, id);
     // The setup is not a step, and the election in that of lesson 2 already runs the deleted line.
     const setupLength = player.lessonStart(number).commandsPlayed;
     const differs = (position: LessonPosition) =>
@@ -28,7 +28,7 @@ describe("the lessons' experiments", () => {
     expect(narrations.filter(({ question }) => !question.endsWith('?'))).toEqual([]);
     expect(narrations.findIndex(({ answer }) => answer === then)).toBe(narrations.length - 1);
     expect(trail.map(player.stepBack)).toEqual([trail[0], ...trail.slice(0, -1)]);
-    expect(at(player.toUrlHash(result))).toEqual(result);
+    expect(trail.map((position) => at(player.toUrlHash(position)))).toEqual(trail);
   });
 
   it.each(lessons)('keep the cluster of every link, but no caption of the unmodified run: $id', ({ id, number }) => {
