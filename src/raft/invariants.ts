@@ -72,7 +72,7 @@ export function checkCore(core: Core): void {
   checkConfigurations(core);
   if (leading === null) return;
   // Without the no-op, entries from earlier terms could stay uncommitted until the next write (§3.6.2).
-  assertInvariant(log.lastTerm === core.term, core, 'starts its term with a no-op');
+  assertInvariant(log.lastTerm === core.term, core, 'starts its term with a no-op', 'progress');
   for (const [peer, progress] of leading.progress) {
     // Entries between the two indexes are in flight or unsent. An acknowledgment that advanced only one index would
     // make the leader resend entries forever, or skip some.
@@ -93,6 +93,7 @@ export function checkCore(core: Core): void {
       progress.retainLogAfter >= log.snapshotIndex,
       core,
       `keeps the log that node ${peer} needs after its snapshot`,
+      'progress',
     );
     if (state === 'snapshot') {
       assertInvariant(nextIndex === pendingSnapshot + 1, core, `resumes node ${peer} after its snapshot`);
@@ -185,6 +186,7 @@ export function checkStep(before: CoreSummary, core: Core): void {
       before.leader === NO_NODE || core.leader === NO_NODE || core.leader === before.leader,
       core,
       'sees one leader per term',
+      'safety',
     );
   }
   // State Machine Safety, as far as one node can verify it: applied entries never change.
@@ -195,21 +197,45 @@ export function checkStep(before: CoreSummary, core: Core): void {
   // If a round number were reused, a late response to the old round would confirm new reads (etcd 20418).
   assertInvariant(core.round >= before.round, core, 'never reuses a heartbeat round');
   const commitTerm = core.log.termAt(before.commitIndex);
-  assertInvariant(commitTerm === -1 || commitTerm === before.commitTerm, core, 'never changes a committed entry');
+  assertInvariant(
+    commitTerm === -1 || commitTerm === before.commitTerm,
+    core,
+    'never changes a committed entry',
+    'safety',
+  );
   if (before.role === 'leader' && core.role === 'leader' && core.term === before.term) {
     // Leader Append-Only: followers match their logs to the leader's, and would truncate committed entries.
-    assertInvariant(core.log.lastIndex >= before.lastIndex, core, 'only appends to its log while it leads');
+    assertInvariant(core.log.lastIndex >= before.lastIndex, core, 'only appends to its log while it leads', 'safety');
     const lastTerm = core.log.termAt(before.lastIndex);
-    assertInvariant(lastTerm === -1 || lastTerm === before.lastTerm, core, 'never changes its log while it leads');
+    assertInvariant(
+      lastTerm === -1 || lastTerm === before.lastTerm,
+      core,
+      'never changes its log while it leads',
+      'safety',
+    );
   }
 }
 
-function assertInvariant(holds: boolean, core: Core, invariant: string): void {
-  if (holds) return;
-  const { log } = core;
-  throw new RaftkvError(
-    'INVARIANT_BROKEN',
-    `node ${core.id} violated the invariant that it ${invariant}: ${core.role} of term ${core.term}, log ` +
-      `${log.snapshotIndex} < applied ${log.appliedIndex} ≤ committed ${log.commitIndex} ≤ last ${log.lastIndex}`,
-  );
+/** `safety` amounts to a property of the paper's Figure 3. Raft is safe without an invariant of the kind `progress`. */
+export type InvariantKind = 'safety' | 'progress' | 'invariant';
+
+export class InvariantError extends RaftkvError {
+  readonly kind: InvariantKind;
+  /** The message without the node's state. */
+  readonly summary: string;
+
+  constructor({ id, role, term, log }: Core, invariant: string, kind: InvariantKind) {
+    const summary = `node ${id} violated the invariant that it ${invariant}`;
+    super(
+      'INVARIANT_BROKEN',
+      `${summary}: ${role} of term ${term}, log ` +
+        `${log.snapshotIndex} < applied ${log.appliedIndex} ≤ committed ${log.commitIndex} ≤ last ${log.lastIndex}`,
+    );
+    this.kind = kind;
+    this.summary = summary;
+  }
+}
+
+function assertInvariant(holds: boolean, core: Core, invariant: string, kind: InvariantKind = 'invariant'): void {
+  if (!holds) throw new InvariantError(core, invariant, kind);
 }

@@ -3,8 +3,11 @@ import { decodeConfiguration, findMemberDetail } from '../raft/state/configurati
 import { type Core, isQuorumOf } from '../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../raft/state/entry.ts';
 import type { Configuration, Effects, Entry, Message, NodeId } from '../raft/state/types.ts';
-import { describeMessage, describePayload } from './describe.ts';
+import { contentOf, describeMessage, describePayload, type EntryContent } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
+import { Violation } from './violations.ts';
+
+export const UNKNOWN_CONTENT: EntryContent = { kind: 'data', payload: '' };
 
 /** A node as the checks see it. `core` is null while the node is down. */
 export interface CheckedNode {
@@ -29,14 +32,14 @@ export interface CheckedNode {
 export class ClusterChecks {
   /** The terms of the entries committed on any node: `committed[i]` is the term of the entry at index i + 1. */
   readonly committed: number[] = [];
-  /** The payload of each committed entry, indexed like `committed`. */
-  readonly committedPayloads: string[] = [];
+  /** The content of each committed entry, indexed like `committed`. */
+  readonly committedContents: EntryContent[] = [];
   /** The term in which each entry was first committed, indexed like `committed`. */
   private readonly firstCommittedInTerm: number[] = [];
   private readonly leadersByTerm = new Map<number, NodeId>();
   private readonly termsWithTwoLeaders = new Set<number>();
   private readonly votes = new Map<string, NodeId>();
-  private readonly entries = new Map<string, { readonly prevTerm: number; readonly payload: string }>();
+  private readonly entries = new Map<string, EntryContent & { readonly prevTerm: number }>();
   /** The decoded configuration entries, keyed by "index@term". */
   private readonly configurations = new Map<string, Configuration>();
   /** By read id, the highest index committed when the read was requested, which the read must observe. */
@@ -103,9 +106,12 @@ export class ClusterChecks {
   /** Checks that the entry applied by `node` is the one committed at that index. */
   checkApplied(node: CheckedNode, entry: Entry): void {
     const position = entry.index - 1;
-    if (this.committed[position] === entry.term && this.committedPayloads[position] === describePayload(entry)) return;
-    fail(
-      `state-machine safety: node ${node.id} applies ${entry.index}@${entry.term} "${describePayload(entry)}", but a different entry was committed`,
+    if (this.committed[position] === entry.term && this.committedContents[position]?.payload === describePayload(entry))
+      return;
+    throw new Violation(
+      'safety',
+      'state-machine safety',
+      `node ${node.id} applies ${entry.index}@${entry.term} "${describePayload(entry)}", but a different entry was committed`,
     );
   }
 
@@ -166,15 +172,17 @@ export class ClusterChecks {
   private checkLogMatching(node: CheckedNode, core: Core, entries: readonly Entry[]): void {
     for (const entry of entries) {
       const key = `${entry.index}@${entry.term}`;
-      const mine = { prevTerm: core.log.termAt(entry.index - 1), payload: describePayload(entry) };
+      const mine = { prevTerm: core.log.termAt(entry.index - 1), ...contentOf(entry) };
       const known = this.entries.get(key);
       if (known === undefined) {
         this.entries.set(key, mine);
         if (entry.kind !== 'configuration') continue;
         this.configurations.set(key, decodeConfiguration(entry.bytes, ENTRY_HEADER_BYTES));
       } else if (known.prevTerm !== mine.prevTerm || known.payload !== mine.payload) {
-        fail(
-          `log matching: node ${node.id} holds ${key} "${mine.payload}" after term ${mine.prevTerm}, another node holds "${known.payload}" after term ${known.prevTerm}`,
+        throw new Violation(
+          'safety',
+          'log matching',
+          `node ${node.id} holds ${key} "${mine.payload}" after term ${mine.prevTerm}, another node holds "${known.payload}" after term ${known.prevTerm}`,
         );
       }
     }
@@ -184,7 +192,7 @@ export class ClusterChecks {
     const known = this.leadersByTerm.get(core.term);
     if (known !== undefined && known !== core.id) {
       this.termsWithTwoLeaders.add(core.term);
-      fail(`election safety: ${known} and ${core.id} lead in term ${core.term}`);
+      throw new Violation('safety', 'election safety', `${known} and ${core.id} lead in term ${core.term}`);
     }
     this.leadersByTerm.set(core.term, core.id);
     if (!isNew) return;
@@ -213,10 +221,10 @@ export class ClusterChecks {
       if (committedInTerm > core.term) continue;
       if (log.termAt(position + 1) === this.committed[position]) continue;
       const what = `${core.id} leads in term ${core.term} without ${position + 1}@${this.committed[position]}`;
-      if (committedInTerm < core.term) fail(`leader completeness: ${what}`);
+      if (committedInTerm < core.term) throw new Violation('safety', 'leader completeness', what);
       // Leader Completeness covers only later terms. Within the term, either a second leader committed the entry, which
       // has been reported, or the only leader has lost it.
-      if (!this.termsWithTwoLeaders.has(core.term)) fail(`leader append-only: ${what}`);
+      if (!this.termsWithTwoLeaders.has(core.term)) throw new Violation('safety', 'leader append-only', what);
     }
   }
 
@@ -231,9 +239,13 @@ export class ClusterChecks {
       if (known === undefined) {
         this.committed.push(term);
         this.firstCommittedInTerm.push(core.term);
-        this.committedPayloads.push(this.entries.get(`${index}@${term}`)?.payload ?? '');
+        this.committedContents.push(this.entries.get(`${index}@${term}`) ?? UNKNOWN_CONTENT);
       } else if (known !== term) {
-        fail(`state-machine safety: node ${node.id} commits ${index}@${term}, but ${index}@${known} was committed`);
+        throw new Violation(
+          'safety',
+          'state-machine safety',
+          `node ${node.id} commits ${index}@${term}, but ${index}@${known} was committed`,
+        );
       }
     }
     if (this.committed.length === knownBefore) return;
@@ -257,13 +269,17 @@ export class ClusterChecks {
     if (inForce.some((configuration) => isQuorumOf(configuration, (id) => holds(configuration, id)))) return;
     const holders = this.nodes.filter(({ disk }) => disk.holds(index, term)).map(({ id }) => `node ${id}`);
     const where = holders.length === 0 ? 'on no disk' : `on disk only at ${holders.join(' and ')}`;
-    fail(`node ${node.id} commits ${index}@${term} without a majority: it is ${where}`);
+    fail(`node ${node.id} commits ${index}@${term} without a majority`, `it is ${where}`);
   }
 
   private checkRead(node: CheckedNode, id: number, index: number): void {
     const minIndex = this.minReadIndexes.get(id);
     if (this.isStaleRead(id, index))
-      fail(`stale read: node ${node.id} may serve read #${id} at ${index}; ${minIndex} was committed before`);
+      throw new Violation(
+        'linearizability',
+        'stale read',
+        `node ${node.id} may serve read #${id} at ${index}; ${minIndex} was committed before`,
+      );
     if (index > this.committed.length)
       fail(`node ${node.id} may serve read #${id} at ${index}, which no node has committed`);
   }
@@ -298,6 +314,6 @@ function check(holds: boolean, message: Message, what: string): void {
   if (!holds) fail(`"${describeMessage(message)}" ${what}`);
 }
 
-function fail(what: string): never {
-  throw new Error(what);
+function fail(title: string, details?: string): never {
+  throw new Violation('invariant', title, details);
 }

@@ -61,8 +61,8 @@ export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
 
 /** Builds a proposal buffer from a text payload, leaving space for the entry header. */
 export function createProposal(payload: string): Buffer {
-  const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + payload.length);
-  bytes.write(payload, ENTRY_HEADER_BYTES, 'latin1');
+  const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + Buffer.byteLength(payload));
+  bytes.write(payload, ENTRY_HEADER_BYTES);
   return bytes;
 }
 

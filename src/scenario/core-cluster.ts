@@ -14,7 +14,7 @@ import type {
   Message,
   NodeId,
 } from '../raft/state/types.ts';
-import { ClusterChecks } from './cluster-checks.ts';
+import { ClusterChecks, UNKNOWN_CONTENT } from './cluster-checks.ts';
 import {
   type ClusterNode,
   createProposal,
@@ -22,9 +22,10 @@ import {
   isFromSecondLeader,
   makeNode,
 } from './cluster-node.ts';
-import { describeDirectory, describeInput, describeMessage, describePayload, NO_HINT_TERM } from './describe.ts';
+import { contentOf, describeDirectory, describeInput, describeMessage, NO_HINT_TERM } from './describe.ts';
 import { applyPayloads, type Register } from './register.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
+import { Violation, violationOf } from './violations.ts';
 
 /**
  * An in-memory cluster of Raft cores that the caller drives one step at a time, with safety checks after every step.
@@ -49,7 +50,7 @@ export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
    * Receives invariant violations, which are thrown if this is not set. The cluster keeps running so that the
    * consequences can be seen, but a node whose core throws crashes, as its process would.
    */
-  readonly onViolation?: (what: string) => void;
+  readonly onViolation?: (violation: Violation) => void;
 }
 
 /** The duration of a tick, for `ClusterClock` and for the measurement windows of leader placement. */
@@ -176,7 +177,7 @@ export class CoreCluster {
     const { leading, now, options } = raft.core;
     if (this.skipsPreVote && leading !== null) leading.quorumCheckDueAt = now + options.electionTimeoutTicks;
     const before = summarize(raft.core);
-    const effects = this.verify(() => raft.step(input), `node ${node.id} exits: `);
+    const effects = this.verify(() => raft.step(input), `node ${node.id} exits`);
     if (effects === undefined) {
       this.crash(node.id);
       return null;
@@ -216,13 +217,14 @@ export class CoreCluster {
   }
 
   /** Runs `check`. If it throws and `onViolation` is set, reports the error and returns undefined. */
-  private verify<T>(check: () => T, prefix = ''): T | undefined {
+  private verify<T>(check: () => T, outcome?: string): T | undefined {
     const { onViolation } = this.options;
     try {
       return check();
     } catch (error) {
       if (onViolation === undefined) throw error;
-      onViolation(`${prefix}${error instanceof Error ? error.message : String(error)}`);
+      const violation = violationOf(error);
+      onViolation(outcome === undefined ? violation : new Violation(violation.kind, outcome, violation.message));
       return undefined;
     }
   }
@@ -412,7 +414,7 @@ export class CoreCluster {
     const payloads = Array.from({ length: index }, (_, position) => {
       const entry = core?.log.cachedEntryAt(position + 1) ?? disk.entryAt(position + 1);
       // A simulated snapshot stores no state, but the checks have verified that it covers the committed entries.
-      return entry === undefined ? (this.checks.committedPayloads[position] ?? '') : describePayload(entry);
+      return entry === undefined ? (this.checks.committedContents[position] ?? UNKNOWN_CONTENT) : contentOf(entry);
     });
     return applyPayloads(payloads);
   }

@@ -88,11 +88,18 @@ export function describeEntries(entries: readonly Entry[]): string {
   return entries.map(describeEntry).join(', ');
 }
 
+export interface EntryContent {
+  readonly kind: Entry['kind'];
+  readonly payload: string;
+}
+
+export const contentOf = (entry: Entry): EntryContent => ({ kind: entry.kind, payload: describePayload(entry) });
+
 /** A data entry's payload, which is text in scenarios, or a description of any other kind of entry. */
 export function describePayload(entry: Entry): string {
   switch (entry.kind) {
     case 'data':
-      return entry.bytes.toString('latin1', ENTRY_HEADER_BYTES);
+      return entry.bytes.toString('utf8', ENTRY_HEADER_BYTES);
     case 'noop':
       return entry.kind;
     case 'level':
@@ -107,7 +114,7 @@ export function describeInput(node: NodeId, input: Input): string {
     case 'receive':
       return `receive ${describeMessage(input.message)}`;
     case 'propose':
-      return `propose ${input.batches.map((bytes) => bytes.toString('latin1', ENTRY_HEADER_BYTES)).join(', ')}`;
+      return `propose ${input.batches.map((bytes) => bytes.toString('utf8', ENTRY_HEADER_BYTES)).join(', ')}`;
     case 'raiseLevel':
       return `raiseLevel to ${input.level}`;
     case 'read':

@@ -1,6 +1,7 @@
 import { ClientSessions, LARGE_TABLE_LEVEL } from '../kv/client-sessions/table.ts';
 import { CurrentAuthor } from '../kv/operations/author.ts';
 import { Op } from '../kv/operations/operations.ts';
+import type { EntryContent } from './describe.ts';
 
 /**
  * The state machine of the scenarios: one value, and a node's real client session table. The commands are:
@@ -29,8 +30,8 @@ const INCREMENT = /^\+1(?:#(\d+))?$/;
 /** Scenarios have no cluster time, so their sessions never expire. */
 const NOW_MS = 0;
 
-/** Applies the payloads of a log, from index 1 on, as `describePayload` formats them. */
-export function applyPayloads(payloads: readonly string[]): Register {
+/** Applies the entries of a log, from index 1 on. Only data entries hold commands; the others are Raft's own. */
+export function applyPayloads(entries: readonly EntryContent[]): Register {
   const sessions = new ClientSessions();
   const author = new CurrentAuthor();
   const outcomes = new Map<number, Outcome>();
@@ -52,7 +53,8 @@ export function applyPayloads(payloads: readonly string[]): Register {
     executedRequests.add(`${sessionId}#${serial}`);
     return { kind: isRepeated ? 'executedAgain' : 'executed', response };
   };
-  for (const [position, payload] of payloads.entries()) {
+  for (const [position, { kind, payload }] of entries.entries()) {
+    if (kind !== 'data') continue;
     const index = position + 1;
     const [isIncrement, serial] = INCREMENT.exec(payload) ?? [];
     if (serial !== undefined) outcomes.set(index, incrementOnce(Number(serial)));
@@ -60,15 +62,12 @@ export function applyPayloads(payloads: readonly string[]): Register {
     else if (payload === 'open') {
       sessionId = index;
       sessions.execute(Op.beginSession, 0, 0, sessionId, NOW_MS, author, LARGE_TABLE_LEVEL);
-    } else if (isClientCommand(payload)) value = payload || `entry ${index}`;
+    } else value = payload || `entry ${index}`;
   }
   const row = [...sessions.values()].find(({ id }) => id === sessionId);
   const session = row && { id: row.id, lastSerial: row.last, response: row.results.get(0)?.text ?? null };
   return { value, session: session ?? null, outcomes };
 }
-
-/** No-ops and configurations are Raft's own entries. */
-const isClientCommand = (payload: string): boolean => payload !== 'noop' && !payload.startsWith('(');
 
 export function describeSession({ id, lastSerial, response }: NonNullable<Register['session']>): string {
   return `session ${id}: ${response === null ? 'no request yet' : `#${lastSerial} returned ${response}`}`;

@@ -21,7 +21,7 @@ import { applyPayloads, describeSession } from './register.ts';
 import { seededRandom } from './seeded-random.ts';
 import { configurationOfSize, ELECTION_TIMEOUT_TICKS, smallCluster, stabilize, tick } from './small-cluster.ts';
 import { findTruncationIndex } from './truncation.ts';
-import { formatViolation } from './violations.ts';
+import { formatViolation, Violation } from './violations.ts';
 
 const NEW_MEMBER_ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
 
@@ -105,7 +105,7 @@ export class Transcript {
   /** The reads started so far, each with the core that received it. A restarted node has a new core. */
   readonly reads: { readonly id: number; readonly core: Core | null }[] = [];
   /** Violations already printed, so that a persistent one is not repeated on every step. */
-  private readonly reportedViolations = new Set<string>();
+  readonly violations = new Map<string, Violation>();
 
   /** How many committed entries have been checked for requests that were executed twice. */
   private checkedEntryCount = 0;
@@ -308,7 +308,7 @@ export class Transcript {
     this.checkedEntryCount = 0;
     this.stalled.clear();
     this.commitIndexesAtCrash.clear();
-    this.reportedViolations.clear();
+    this.violations.clear();
     this.reads.length = 0;
     this.duplicatedMessages = [];
     this.isVerbose = false;
@@ -344,22 +344,22 @@ export class Transcript {
     this.print(`${this.isVerbose ? '  ' : ''}client->${request.to} ${request.payload}, ${request.describeOutcome()}`);
   }
 
-  private reportViolation(violation: string): void {
-    // Omit the state dump in a core's invariant error, which is only useful for debugging.
-    const what = violation.replace(/(violated the invariant [^:]+):.*/, '$1');
-    // Ignore node ids when deduplicating, because several nodes can violate the same invariant.
-    const invariant = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
-    if (!this.reportedViolations.has(invariant)) this.print(formatViolation(what));
-    this.reportedViolations.add(invariant);
+  private reportViolation(violation: Violation): void {
+    // Ignore the numbers when deduplicating, because several nodes can violate the same invariant.
+    const invariant = violation.title.replaceAll(/\d+/g, '');
+    if (this.violations.has(invariant)) return;
+    this.violations.set(invariant, violation);
+    this.print(formatViolation(violation));
   }
 
   private checkExecutedOnce(): void {
-    const { committedPayloads } = this.cluster.checks;
-    if (committedPayloads.length === this.checkedEntryCount) return;
-    this.checkedEntryCount = committedPayloads.length;
-    for (const [index, { kind }] of applyPayloads(committedPayloads).outcomes) {
-      if (kind === 'executedAgain')
-        this.reportViolation(`executed twice: entry ${index} repeats the request ${committedPayloads[index - 1]}`);
+    const { committedContents } = this.cluster.checks;
+    if (committedContents.length === this.checkedEntryCount) return;
+    this.checkedEntryCount = committedContents.length;
+    for (const [index, { kind }] of applyPayloads(committedContents).outcomes) {
+      if (kind !== 'executedAgain') continue;
+      const details = `entry ${index} repeats the request ${committedContents[index - 1]?.payload}`;
+      this.reportViolation(new Violation('linearizability', 'executed twice', details));
     }
   }
 

@@ -1,30 +1,34 @@
-/**
- * How a transcript marks a failed check. `!!` is harm that the paper rules out: a property of Figure 3, or
- * linearizability (section 8). `!` is an invariant that only raftkv has.
- */
-export type ViolationKind = 'safety' | 'linearizability' | 'progress' | 'invariant';
+import { InvariantError, type InvariantKind } from '../raft/invariants.ts';
 
-/** The checks of `ClusterChecks` for Figure 3, and those of a single node that amount to the same properties. */
-const SAFETY =
-  /^(election safety|leader append-only|log matching|leader completeness|state-machine safety):|sees one leader per term|never changes a committed entry|its log while it leads/;
-const LINEARIZABILITY = /^(stale read|executed twice):/;
-/** Raft is safe without these invariants. */
-const PROGRESS = /starts its term with a no-op|needs after its snapshot/;
+/** The failed checks of a scenario, and how a transcript marks them. */
 
-function kindOf(what: string): ViolationKind {
-  if (SAFETY.test(what)) return 'safety';
-  if (LINEARIZABILITY.test(what)) return 'linearizability';
-  return PROGRESS.test(what) ? 'progress' : 'invariant';
+export type ViolationKind = InvariantKind | 'linearizability';
+
+export class Violation extends Error {
+  readonly kind: ViolationKind;
+  /** The message without its details. */
+  readonly title: string;
+
+  constructor(kind: ViolationKind, title: string, details?: string) {
+    super(details === undefined ? title : `${title}: ${details}`);
+    this.kind = kind;
+    this.title = title;
+  }
 }
 
+/** Omits the state dump in a core's invariant error, which is only useful for debugging. */
+export function violationOf(error: unknown): Violation {
+  if (error instanceof Violation) return error;
+  if (error instanceof InvariantError) return new Violation(error.kind, error.summary);
+  return new Violation('invariant', error instanceof Error ? error.message : String(error));
+}
+
+/** Harm is what the paper rules out: a violation of a property of Figure 3, or of linearizability (section 8). */
 export const isHarmful = (kind: ViolationKind): boolean => kind === 'safety' || kind === 'linearizability';
 
-export function formatViolation(what: string): string {
-  return `${isHarmful(kindOf(what)) ? '!!' : '!'} ${what}`;
-}
+/** Starts the line of a harmful violation. Those of the invariants that only raftkv has start with `! `. */
+export const HARM_MARKER = '!! ';
 
-/** Returns null if this line of a transcript reports no violation. */
-export function parseViolation(line: string): { readonly kind: ViolationKind; readonly what: string } | null {
-  const what = /^!!? (.*)/.exec(line)?.[1];
-  return what === undefined ? null : { kind: kindOf(what), what };
+export function formatViolation({ kind, message }: Violation): string {
+  return `${isHarmful(kind) ? HARM_MARKER : '! '}${message}`;
 }

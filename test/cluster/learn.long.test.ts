@@ -101,6 +101,37 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await page.locator('#place').textContent()).toContain('Lesson 3: Log repair');
   });
 
+  it.each(['figure-8-v2', 'no-op-v2', 'stalled-disk-v2'])('keep a violation in a reload and a link: %s', async (id) => {
+    const textOf = (selector: string) => page.locator(selector).textContent();
+    const shown = () => Promise.all(['#place', '#question', '#violations', '#next'].map(textOf));
+    await open(`#${id}`);
+    while (!/(Delete|Change) a line/.test(`${await textOf('#next')}`)) await page.keyboard.press('ArrowRight');
+    do await page.locator('#next').click();
+    while ((await textOf('#violations')) === '');
+    const outcome = await shown();
+    await page.reload();
+    expect(await shown()).toEqual(outcome);
+
+    await page.getByRole('button', { name: 'Free play' }).click();
+    const [place, , violations, button] = await shown();
+    await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+    await page.getByRole('button', { name: 'Copy link' }).click();
+    await page.getByText('Copied a link').waitFor();
+    await tab.open(await page.evaluate<string>('navigator.clipboard.readText()'));
+    expect(await shown()).toEqual([place, '', violations, button]);
+    await page.getByRole('button', { name: 'Lesson', exact: true }).click();
+    expect(await shown()).toEqual(outcome);
+    expect(tab.faults).toEqual([]);
+  });
+
+  it('show a value in any script as it was typed', async () => {
+    await open('#live;run%20110');
+    await page.getByLabel('Enter a command').click();
+    await page.keyboard.type('propose 3 日本語');
+    await page.keyboard.press('Enter');
+    expect(await page.locator('#board').textContent()).toContain('日本語');
+  });
+
   it('let the reader delete a line in free play, and take back what it broke', async () => {
     await open('#live');
     await page.getByLabel('Try deleting a line').selectOption('Lesson 2: Votes and commits');

@@ -148,15 +148,15 @@ interface Topics {
 
 function findTopics({ cluster, showsValues }: Transcript): Topics {
   const nodes = [...cluster.nodes.values()];
-  const { committedPayloads } = cluster.checks;
+  const { committedContents } = cluster.checks;
   const hasOtherVoters = ({ core, initialConfiguration }: ClusterNode): boolean =>
     core !== null && describeVoters(core.configurations.current) !== describeVoters(initialConfiguration);
   return {
     directories: nodes.some(({ disk }) => disk.directoryId !== 0),
     voters:
-      committedPayloads.some((payload) => payload.startsWith('(')) ||
+      committedContents.some(({ kind }) => kind === 'configuration') ||
       nodes.some((node) => node.initialConfiguration.learners.length > 0 || hasOtherVoters(node)),
-    counter: committedPayloads.some((payload) => payload.startsWith('+1')),
+    counter: committedContents.some(({ payload }) => payload.startsWith('+1')),
     value: showsValues || nodes.some(({ disk }) => disk.snapshot !== null),
   };
 }

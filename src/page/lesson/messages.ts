@@ -62,7 +62,10 @@ function labelsOf(message: Message): readonly [label: string, shortLabel: string
       if (entries.length === 0) return [`empty append after ${previous}`, 'empty'];
       const label = `append ${formatEntryRange(entries)} after ${previous}`;
       const [only] = entries.length === 1 ? entries : [];
-      return [label, (only?.kind === 'data' && describePayload(only).slice(0, PAYLOAD_CHARS_MAX)) || 'append'];
+      return [
+        label,
+        (only?.kind === 'data' && [...describePayload(only)].slice(0, PAYLOAD_CHARS_MAX).join('')) || 'append',
+      ];
     }
     case 'appendReply':
       if (message.success) return [`accept ${message.index}`, 'ok'];

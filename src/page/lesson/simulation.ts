@@ -1,5 +1,5 @@
 import { Transcript } from '../../scenario/transcript.ts';
-import { isHarmful, parseViolation, type ViolationKind } from '../../scenario/violations.ts';
+import { isHarmful, type ViolationKind } from '../../scenario/violations.ts';
 import { deletedLine } from './deleted-line.ts';
 import { type ClusterEvent, eventsOfCommand, eventsOfStep } from './events.ts';
 import { durationMsOf } from './timeline.ts';
@@ -88,8 +88,8 @@ export class Simulation {
       if (this.transcript.cluster !== cluster) this.events.length = this.violations.length = 0;
       const removed = inFlight.filter((message) => !cluster.wire.includes(message));
       this.events.splice(eventCount, 0, ...this.#stamp(eventsOfCommand(part, removed)));
-      for (const violation of lines.map(parseViolation))
-        if (violation !== null) this.violations.push({ ...violation, commandIndex: this.outputs.length });
+      for (const { kind, message } of [...this.transcript.violations.values()].slice(this.violations.length))
+        this.violations.push({ kind, what: message, commandIndex: this.outputs.length });
       this.outputs.push({ command, isRejected: false, lines: earlierLines.concat(lines) });
     } catch (error) {
       // Even a lesson's own command can fail: a deleted line may have crashed the node that it addresses.

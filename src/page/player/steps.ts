@@ -1,4 +1,4 @@
-import { isHarmful, parseViolation } from '../../scenario/violations.ts';
+import { HARM_MARKER } from '../../scenario/violations.ts';
 import { commandExamples, describeCommand } from '../lesson/command-text.ts';
 import type { CommandResult, OutputLine } from '../lesson/play.ts';
 import { createElement } from '../view/elements.ts';
@@ -19,9 +19,8 @@ export function renderStepList(steps: readonly CommandResult[]): HTMLElement {
 }
 
 function renderLine({ text, is }: OutputLine): HTMLElement {
-  const violation = is === 'gone' ? null : parseViolation(text);
   const attributes = {
-    'data-is': violation !== null && isHarmful(violation.kind) ? 'broken' : is,
+    'data-is': is !== 'gone' && text.startsWith(HARM_MARKER) ? 'broken' : is,
     ...(text.startsWith('  ') ? { class: 'effect' } : {}),
   };
   return createElement('li', attributes, is === 'gone' ? createElement('del', {}, text.trim()) : text.trim());

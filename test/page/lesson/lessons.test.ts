@@ -47,7 +47,8 @@ describe('the lessons', () => {
     const trail: LessonPosition[] = [];
     for (let position = at(`#${id}`); position.lesson === number; position = player.stepForward(position)) {
       trail.push(position);
-      if (position.isAtQuestion) expect(at(player.toUrlHash(position))).toEqual(position);
+      for (const each of [position, { ...position, userCommands: [] }])
+        expect(at(player.toUrlHash(each))).toEqual(each);
     }
     expect(trail.length).toBeGreaterThan(4);
     const last = trail.at(-1) ?? at('#live');
@@ -69,6 +70,7 @@ describe('the lessons', () => {
     ['#commit.2;state', '#live', 'There is no lesson "commit", so this is the live cluster.'],
     ['#reads.99;crash%201', '#reads', 'There is no step "99" here, so this is the start.'],
     ['#reads.-1', '#reads', 'There is no step "-1" here, so this is the start.'],
+    ['#reads.0-answer', '#reads', 'There is no step "0-answer" here, so this is the start.'],
     ['#live.x', '#live', 'There is no step "x" here, so this is the start.'],
     ['#reads.2.raeds', '#reads.2', 'There is no lesson "raeds", so no line is deleted.'],
   ])('explain what is wrong with the link %s', (hash, fallback, problem) => {
@@ -360,6 +362,13 @@ describe('the lessons', () => {
   ])('draw the reads of a follower after %j', (commands, labels) => {
     const transcript = transcriptAfter('cluster 3', 'elect 1', 'stabilize', ...commands);
     expect(player.buildBoardState(transcript).nodes[1]?.reads.map(({ label }) => label)).toEqual(labels);
+  });
+
+  it.each(['日本語', 'é🔑', 'noop', '(x)'])('write the value %s as it was typed', (value) => {
+    const transcript = transcriptAfter('cluster 3', 'elect 1', 'stabilize', `propose 1 ${value}`, 'stabilize');
+    const { cluster } = transcript;
+    expect(player.buildBoardState(transcript).nodes[1]?.entryBoxes.map(({ payload }) => payload)).toContain(value);
+    expect(cluster.registerAt(cluster.node(1), 2).value).toBe(value);
   });
 
   it("store the user's commands in the URL hash", () => {
