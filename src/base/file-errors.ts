@@ -30,17 +30,21 @@ interface FileErrorDetails {
   /** The system call, for example `mkdir`. */
   readonly syscall: string;
   readonly cause: Error;
+  /** Returns what the message calls a path. */
+  readonly nameOf: (path: string) => string;
 }
 
 /**
  * Returns an actionable error for `cause`, or null if `cause` is not a file system error.
  * @param directory a directory that one user should own entirely, such as a data directory; remedies then cover it all
+ * @param subject a path that the caller's own message names, so that this one can call it "it"
  */
-export function explainFileError(cause: unknown, directory = ''): RaftkvError | null {
+export function explainFileError(cause: unknown, directory = '', subject?: string): RaftkvError | null {
   if (!isError(cause) || cause instanceof RaftkvError || !('code' in cause)) return null;
   const code = systemErrorCode(cause);
   const path = 'path' in cause ? String(cause.path) : '';
   const syscall = 'syscall' in cause ? String(cause.syscall) : 'use';
+  const nameOf = (each: string) => (each === subject ? 'it' : each);
   switch (code) {
     case 'EMFILE':
       return new RaftkvError(
@@ -58,32 +62,30 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
       );
     case 'ENOSPC':
     case 'EDQUOT': {
-      const target = path || directory || 'a file';
+      const target = nameOf(path) || directory || 'a file';
       const problem =
         code === 'ENOSPC' ? `the disk of ${target} is full` : `${target} exceeds the disk quota of this user`;
       return new RaftkvError('DISK_FULL', problem, 'Free disk space.', cause);
     }
     case 'EFBIG': {
-      const problem = `${path || directory || 'a file'} would exceed the file size limit of this process (EFBIG)`;
+      const problem = `${nameOf(path) || directory || 'a file'} would exceed the file size limit of this process (EFBIG)`;
       return new RaftkvError('FILE_SYSTEM_FAILED', problem, FILE_SIZE_REMEDY, cause);
     }
     case 'EIO':
       return operationFailedError(
-        { code, path: path || directory || 'a file', syscall, cause },
+        { code, path: path || directory || 'a file', syscall, cause, nameOf },
         'Check the disk: see `dmesg` for details.',
       );
     default:
       return path === ''
         ? explainOpenFileError(code, cause, directory)
-        : explainErrorByCode({ code, path, syscall, cause }, directory);
+        : explainErrorByCode({ code, path, syscall, cause, nameOf }, directory);
   }
 }
 
 /** Returns a message for an error about `path`. File system errors refer to the path as "it": "it does not exist". */
 export function describeFileError(error: unknown, path: string): string {
-  const explained = explainFileError(error);
-  if (explained !== null) return explained.message.replaceAll(path, 'it');
-  return isError(error) ? error.message : String(error);
+  return explainFileError(error, '', path)?.message ?? (isError(error) ? error.message : String(error));
 }
 
 /**
@@ -115,13 +117,13 @@ function explainOpenFileError(code: string, cause: Error, directory: string): Ra
   const syscall = /^(?:E[A-Z]+|Unknown system error -\d+): [^,]+, (\w+)$/.exec(cause.message)?.[1];
   if (syscall === undefined || directory === '') return null;
   return operationFailedError(
-    { code, path: directory, syscall, cause },
+    { code, path: directory, syscall, cause, nameOf: String },
     'Check that its file system is mounted and writable. If it is a mounted object store, use a disk instead.',
   );
 }
 
 function explainErrorByCode(failure: FileErrorDetails, directory: string): RaftkvError {
-  const { code, path, syscall, cause } = failure;
+  const { code, path, syscall, cause, nameOf } = failure;
   switch (code) {
     case 'EACCES':
     case 'EPERM':
@@ -129,7 +131,7 @@ function explainErrorByCode(failure: FileErrorDetails, directory: string): Raftk
     case 'EROFS':
       return new RaftkvError(
         'FILE_SYSTEM_READ_ONLY',
-        `${path} cannot be changed: its file system is read-only`,
+        `${nameOf(path)} cannot be changed: its file system is read-only`,
         'Mount it read-write. Linux also makes a file system read-only when its disk fails: see `dmesg`.',
         cause,
       );
@@ -157,14 +159,14 @@ function explainErrorByCode(failure: FileErrorDetails, directory: string): Raftk
   }
 }
 
-function operationFailedError({ code, path, syscall, cause }: FileErrorDetails, remedy: string): RaftkvError {
-  return new RaftkvError('FILE_SYSTEM_FAILED', `${syscall} of ${path} failed with ${code}`, remedy, cause);
+function operationFailedError({ code, path, syscall, cause, nameOf }: FileErrorDetails, remedy: string): RaftkvError {
+  return new RaftkvError('FILE_SYSTEM_FAILED', `${syscall} of ${nameOf(path)} failed with ${code}`, remedy, cause);
 }
 
-function accessDeniedError({ code, path, cause }: FileErrorDetails, directory: string): RaftkvError {
+function accessDeniedError({ code, path, cause, nameOf }: FileErrorDetails, directory: string): RaftkvError {
   const { path: blocked, stats } = nearestExistingPath(path);
   const user = process.getuid?.();
-  const message = `${path} cannot be accessed (${code})`;
+  const message = `${nameOf(path)} cannot be accessed (${code})`;
   if (stats === null || user === undefined)
     return new RaftkvError('FILE_ACCESS_DENIED', message, 'Check the permissions of the file.', cause);
   const mode = (stats.mode & 0o7777).toString(8);
@@ -193,21 +195,27 @@ function suggestRootCommand(blocked: string, directory: string, user: number): s
 }
 
 /** Explains a path that is missing, already exists, or has the wrong type (file versus directory). */
-function pathConflictError({ code, path, syscall, cause }: FileErrorDetails): RaftkvError {
+function pathConflictError(failure: FileErrorDetails): RaftkvError {
+  const { code, path, syscall, cause, nameOf } = failure;
   const { path: found, stats } = nearestExistingPath(path);
   const missing = (problem: string, remedy: string) => new RaftkvError('FILE_MISSING', problem, remedy, cause);
   if (stats?.isSymbolicLink())
-    return missing(`${found} is a link to a path that does not exist`, 'Create it, or remove the link.');
+    return missing(`${nameOf(found)} is a link to a path that does not exist`, 'Create it, or remove the link.');
   if (code === 'ENOENT') {
     const first = childLeadingTo(found, path);
-    return missing(`${first === path ? path : `the directory ${first}`} does not exist`, 'Check the path.');
+    return missing(`${first === path ? nameOf(path) : `the directory ${first}`} does not exist`, 'Check the path.');
   }
   // The conflicting file is gone by now, and the directory above it is not at fault.
   if (found !== path && stats?.isDirectory())
-    return operationFailedError({ code, path, syscall, cause }, 'The path changed while it was in use. Try again.');
+    return operationFailedError(failure, 'The path changed while it was in use. Try again.');
   let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a directory' : 'already exists';
   if (stats?.isDirectory()) problem = code === 'ENOTEMPTY' ? 'is not empty' : 'is a directory, not a file';
-  return new RaftkvError('FILE_IN_THE_WAY', `${found} ${problem}`, 'Move it elsewhere, or choose another path.', cause);
+  return new RaftkvError(
+    'FILE_IN_THE_WAY',
+    `${nameOf(found)} ${problem}`,
+    'Move it elsewhere, or choose another path.',
+    cause,
+  );
 }
 
 /** Returns the path itself if this process can stat it, otherwise its nearest ancestor that it can. */

@@ -27,9 +27,9 @@ export function certificatesInPem(pem: string | Buffer): X509Certificate[] {
   return [...textOf(pem).matchAll(CERTIFICATE_PATTERN)].flatMap(([block]) => tryParse(block) ?? []);
 }
 
-/** Includes the other labels that OpenSSL reads, such as TRUSTED CERTIFICATE. */
+/** Whether OpenSSL can read a certificate from `pem`, under any label. `X509Certificate` alone also accepts DER. */
 export function hasPemCertificate(pem: string | Buffer): boolean {
-  return textOf(pem).includes('CERTIFICATE-----');
+  return textOf(pem).includes('CERTIFICATE-----') && tryParse(pem) !== null;
 }
 
 export function hasSigned(issuer: X509Certificate, signed: X509Certificate): boolean {
@@ -123,7 +123,7 @@ function textOf(pem: string | Buffer): string {
   return typeof pem === 'string' ? pem : Buffer.from(pem.buffer, pem.byteOffset, pem.byteLength).toString('latin1');
 }
 
-function tryParse(block: string): X509Certificate | null {
+function tryParse(block: string | Buffer): X509Certificate | null {
   try {
     return new X509Certificate(block);
   } catch {

@@ -27,7 +27,6 @@ export const KEY_BYTES_MAX = 250;
 const PROTOCOL_SEPARATOR = /[ \r\n]/;
 const DEFAULT_PORT = 11211;
 export const UINT64_MAX = 2n ** 64n - 1n;
-export const INVALID_KEY_REMEDY = "To use any text in a key, import keyPart from raftkv: 'user:' + keyPart(name).";
 
 export const TEXT_RULE: OptionRule = { expectation: 'text', accepts: (value) => typeof value === 'string' };
 export const OBJECT_RULE: OptionRule = {
@@ -159,7 +158,7 @@ export function needsBase64(key: string): boolean {
 /** Returns the key as it is stored. For writes and transactions, which cannot send a key in base64. */
 export function checkKey(key: string, keyPrefix = ''): string {
   const stored = checkListedKey(key, keyPrefix);
-  if (needsBase64(key)) throw invalidKeyError(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
+  if (needsBase64(key)) throw new InvalidKeyError(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
   return stored;
 }
 
@@ -167,10 +166,10 @@ export function checkKey(key: string, keyPrefix = ''): string {
 export function checkListedKey(key: string, keyPrefix = ''): string {
   // A lone surrogate cannot be encoded in UTF-8, and would turn into a different key.
   if (typeof key !== 'string' || key === '' || /\p{Surrogate}/u.test(key))
-    throw invalidKeyError(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
+    throw new InvalidKeyError(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
   const stored = keyPrefix + key;
   if (Buffer.byteLength(stored) > KEY_BYTES_MAX)
-    throw invalidKeyError(
+    throw new InvalidKeyError(
       `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${previewValue(key)}`,
     );
   return stored;
@@ -266,6 +265,8 @@ function invalidRequestError(message: string): RaftkvError {
   return new RaftkvError('REQUEST_INVALID', message);
 }
 
-function invalidKeyError(message: string): RaftkvError {
-  return new RaftkvError('REQUEST_INVALID', message, INVALID_KEY_REMEDY);
+export class InvalidKeyError extends RaftkvError {
+  constructor(message: string) {
+    super('REQUEST_INVALID', message, "To use any text in a key, import keyPart from raftkv: 'user:' + keyPart(name).");
+  }
 }

@@ -59,10 +59,12 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string, sender
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))
         throw error;
       const outage = error.reason === 'ABORTED' ? sender.findOutage() : null;
-      if (outage !== null) error.message += `; ${outage.message}`;
-      const failure = describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
-      if (lifecycle.ignoredOption) failure.message += `; close did not drain, because ${lifecycle.ignoredOption}`;
-      throw failure;
+      const notes = [
+        outage?.message,
+        lifecycle.ignoredOption && `close did not drain, because ${lifecycle.ignoredOption}`,
+      ];
+      const problem = [error.message, ...notes.filter(Boolean)].join('; ');
+      throw callError({ operation, key, problem, original: error });
     } finally {
       lifecycle.onCallFinished();
     }
@@ -114,12 +116,31 @@ async function runUntilAborted<Result>(work: Work<Result>, scope: CallScope, sig
   }
 }
 
+/** The parts of a call's error, from which a caller can build one that names its own operation instead. */
+interface FailedCall {
+  readonly operation: string;
+  readonly key: string | undefined;
+  readonly problem: string;
+  readonly original: RaftkvError;
+}
+
+/** Registered, because a client and the functions that use it may come from different copies of the package. */
+const FAILED_CALL = Symbol.for('raftkv.failedCall');
+
 /** Creates a new error, because several calls may share the original, and so that the stack trace shows the caller. */
-function describeFailure(error: RaftkvError, call: string): RaftkvError {
-  const message = `${call}: ${error.message}`;
-  if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
-  const failure = new RaftkvError(error.code, message, error.remedy, error.cause, error.reason);
-  return error.key === undefined ? failure : Object.assign(failure, { key: error.key });
+export function callError(call: FailedCall, remedy = call.original.remedy): RaftkvError {
+  const { operation, key, problem, original } = call;
+  const message = `${operation}${typeof key === 'string' ? ` ${previewValue(key)}` : ''}: ${problem}`;
+  const error =
+    original instanceof ClientClosed
+      ? Object.assign(new ClientClosed(), { message })
+      : new RaftkvError(original.code, message, remedy, original.cause, original.reason);
+  if (original.key !== undefined) Object.assign(error, { key: original.key });
+  return Object.defineProperty(error, FAILED_CALL, { value: call });
+}
+
+export function failedCallOf(error: unknown): FailedCall | undefined {
+  return error instanceof RaftkvError ? Reflect.get(error, FAILED_CALL) : undefined;
 }
 
 /** `tracePromise` publishes the result or the error. Both may contain values, so they bypass it. */

@@ -1,14 +1,10 @@
 /** Makes an error name the call that the application made, such as `lock`, instead of a request such as `add`. */
-import { previewValue, RaftkvError } from '../base/errors.ts';
-import { ClientClosed } from '../client/nodes/outcomes.ts';
+import { callError, failedCallOf } from '../client/calls.ts';
 
 /** Returns a copy, because queued calls share one error. An error that names no request for `key` is left as it is. */
 export function attributeError(error: unknown, operation: string, key: string, remedy?: string): unknown {
-  if (!(error instanceof RaftkvError)) return error;
-  const message = error.message.replace(/^\w+/, operation);
-  if (!message.startsWith(`${operation} ${previewValue(key)}: `)) return error;
-  if (error instanceof ClientClosed) return Object.assign(new ClientClosed(), { message });
-  return new RaftkvError(error.code, message, remedy ?? error.remedy, error.cause, error.reason);
+  const call = failedCallOf(error);
+  return call !== undefined && call.key === key ? callError({ ...call, operation }, remedy) : error;
 }
 
 /** Settles like `call`. The reason of `signal` belongs to the application, and is passed on unchanged. */

@@ -1,8 +1,9 @@
 /** Creates and deletes the items of locks and ephemeral keys, so that none is left behind without a holder. */
 import { pause } from '../base/abort.ts';
-import { previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
+import { RaftkvError, reasonOf } from '../base/errors.ts';
 import { hasLockId } from '../base/lock-id.ts';
 import type { Client } from '../client/api.ts';
+import { callError } from '../client/calls.ts';
 import { internalsOf, markNewItem, type NewItem, readUniqueOf } from '../client/wrappers.ts';
 import type { Context } from './context.ts';
 import { RETRY_DELAY_MS } from './held-items.ts';
@@ -67,9 +68,14 @@ export async function createItem(context: Context, key: string, request: NewItem
 
 /** Names the request, so that `attributeError` can name the application's call instead. */
 function unconfirmedItemError(command: string, key: string, cause: unknown): RaftkvError {
-  const problem = 'the outcome of the write is unknown: the item could not be read back';
+  const problem = `the outcome of the write is unknown: the item could not be read back (${cause})`;
   const remedy = 'Try again. The item may exist until the client has deleted it, or for its ttlSeconds.';
-  return new RaftkvError('OUTCOME_UNKNOWN', `${command} ${previewValue(key)}: ${problem} (${cause})`, remedy, cause);
+  return callError({
+    operation: command,
+    key,
+    problem,
+    original: new RaftkvError('OUTCOME_UNKNOWN', problem, remedy, cause),
+  });
 }
 
 /**

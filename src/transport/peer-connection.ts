@@ -265,7 +265,7 @@ export class PeerConnection {
     const { incarnation } = connection;
     const peer = this.#peerId;
     this.#wasOpenedWithoutClusterId = local.clusterId === '' || connection.peerClusterId === '';
-    this.#logStateChange({ peer, incarnation }, 'is up');
+    this.#logStateChange({ peer, incarnation, connected: true }, 'is up');
     this.#peerIncarnation = incarnation;
     this.#owner.onUp(connection);
   }
@@ -311,9 +311,13 @@ export class PeerConnection {
     // Do not log probes that fail or are refused for their direction, since both are expected.
     const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;
-    if (cause instanceof RaftkvError) rateLimitedLog.warn(`peer ${this.#peerId} ${cause.code}`, cause, fields);
+    if (cause instanceof RaftkvError)
+      rateLimitedLog.warn(`peer ${this.#peerId} ${cause.code}`, cause, {
+        ...fields,
+        refusal: remoteRefusalCode ?? undefined,
+      });
     if (wasCurrent) {
-      this.#logStateChange({ ...fields, why: cause?.message ?? 'closed by the peer' }, 'is lost');
+      this.#logStateChange({ ...fields, connected: false, why: cause?.message ?? 'closed by the peer' }, 'is lost');
       return;
     }
     if (cause instanceof RaftkvError || this.#backoffExponent < DIAL_FAILURES_BEFORE_WARNING) return;

@@ -241,7 +241,8 @@ export class TcpTransport implements Transport {
     // added.
     if (connection.localRefusal?.code === 'wrongDirection') return;
     if (connection.localRefusal !== null) this.#peers?.get(connection.peerId)?.main.recordRefusal(cause);
-    this.#rateLimitedLog.warn(`rejected connection ${code}`, cause, { claimedPeer: connection.peerId });
+    const fields = { claimedPeer: connection.peerId, refusal: connection.localRefusal?.code };
+    this.#rateLimitedLog.warn(`rejected connection ${code}`, cause, fields);
   }
 }
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { explainFileError } from '../../src/base/file-errors.ts';
+import { describeFileError, explainFileError } from '../../src/base/file-errors.ts';
 import { platformHas } from '../support/platform.ts';
 import { systemError } from '../support/system-error.ts';
 
@@ -191,4 +191,9 @@ describe('a file system error', () => {
     ];
     expect(others.map((error) => explainFileError(error))).toEqual(others.map(() => null));
   });
+});
+
+it('calls a file "it", and leaves alone the words that contain its name', () => {
+  const error = errorOf(() => fs.readFileSync('ex'));
+  expect(describeFileError(error, 'ex')).toBe('it does not exist');
 });

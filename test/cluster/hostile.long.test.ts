@@ -194,7 +194,7 @@ describe(`the peer port (RAFTKV_SEED=${SEED})`, () => {
     });
     // Confirm that the node accepted the handshakes, and therefore parsed the garbage.
     expect(cluster.lines().join('\n')).toMatch(
-      /"node":1,"peer":3,"incarnation":1\d\d\d,"msg":"connection to peer is up"/,
+      /"node":1,"peer":3,"incarnation":1\d\d\d,"connected":true,"msg":"connection to peer is up"/,
     );
     await cluster.start(3);
     await cluster.serving(3);

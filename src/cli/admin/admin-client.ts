@@ -3,7 +3,7 @@ import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';
-import { findCertificateFlaw, findTlsMistake, isHangUp, openSocket, TLS_NOT_SET } from '../../client/nodes/socket.ts';
+import { findCertificateFlaw, findTlsMistake, isHangUp, probeTls, TLS_NOT_SET } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
@@ -38,6 +38,7 @@ import {
 /** Idle time before TCP keepalive probes start. A machine that disappears never closes its connections. */
 const KEEPALIVE_DELAY_MS = 10_000;
 const TLS_PROBE_TIMEOUT_MS = 1_000;
+const TLS_PROBE_REQUEST = 'GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
 /** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
 
@@ -160,9 +161,9 @@ async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
   const body = await readBody<FailureBody>(response, 'error').catch(() => null);
   if (body === null) return new NodeFailure('silent', `unexpected HTTP status ${status}: ${NOT_A_NODE}`, status);
   // The admin port completes the handshake with any certificate, because health probes have none.
-  if (status === 403 && String(body.error).includes('certificate of an operator')) {
-    const error = flaw ?? body.error;
-    return new NodeFailure('ACCESS_REFUSED', error, status, { ...body, error, remedy: CERTIFICATE_REMEDY });
+  if (flaw !== null || body.reason === 'OPERATOR_CERTIFICATE_REQUIRED') {
+    const error = flaw?.message ?? body.error;
+    return new NodeFailure('CERTIFICATE_DENIED', error, status, { ...body, error, remedy: CERTIFICATE_REMEDY });
   }
   // Only an admin port lists its paths.
   if (status === 404 && 'paths' in body) {
@@ -200,9 +201,13 @@ async function requestHttp(
   // Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why.
   if (tls === null) {
     return sendRequest(process.getBuiltinModule('node:http').request(options), post).catch(async (error: Error) => {
-      // A TLS port hangs up on plain text without an explanation. Every POST comes after a GET.
-      const requiresTls = post === undefined && isHangUp(error) && (await acceptsTls(node));
-      throw requiresTls ? new NodeFailure('TLS_REFUSED', TLS_NOT_SET) : error;
+      // Every POST comes after a GET, which would have found out.
+      if (post !== undefined || !isHangUp(error)) throw error;
+      const target = { address: { host: node.host, port: node.adminPort }, lookup: lookupHostOnce };
+      throw await new Promise<Error>((resolve) => {
+        const onTls = () => resolve(new NodeFailure('TLS_REFUSED', TLS_NOT_SET));
+        probeTls(target, TLS_PROBE_REQUEST, TLS_PROBE_TIMEOUT_MS, onTls).once('close', () => resolve(error));
+      });
     });
   }
   const https = await import('node:https');
@@ -214,17 +219,6 @@ async function requestHttp(
     }),
     post,
   );
-}
-
-/** Sends nothing after the handshake, so the server need not be trusted. */
-function acceptsTls({ host, adminPort: port }: AdminAddress): Promise<boolean> {
-  const socket = openSocket({ address: { host, port }, lookup: lookupHostOnce }, { rejectUnauthorized: false });
-  return new Promise<boolean>((resolve) => {
-    socket.once('secureConnect', () => resolve(true));
-    socket.on('error', () => resolve(false));
-    socket.once('close', () => resolve(false));
-    socket.setTimeout(TLS_PROBE_TIMEOUT_MS, () => resolve(false));
-  }).finally(() => socket.destroy());
 }
 
 /**
@@ -246,7 +240,7 @@ function sendRequest(tried: ClientRequest, post: string | undefined): Promise<In
       const mistake = tried.socket && findTlsMistake(tried.socket, error);
       if (mistake === null) return reject(error);
       // The error of `identityCheck`, which has no code, already names the cause.
-      reject(new NodeFailure('TLS_REFUSED', 'code' in error ? mistake : error.message));
+      reject(new NodeFailure('TLS_REFUSED', 'code' in error ? mistake.message : error.message));
     });
     tried.end(post);
   });

@@ -1,10 +1,17 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../base/errors.ts';
 import { failureError, isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
+import { PERMISSION_DENIED_PREFIX } from '../../memcached/reply-texts.ts';
 import { keyText } from '../terminal/output.ts';
 import { isUnsupported } from './listing.ts';
 import { type Mistake, mistakeOf, TOO_OLD, UPGRADE_REMEDY, unreachableError } from './node-failure.ts';
-import { connectServer, NODE_REMEDIES, type ServerAccess, type TextConnection } from './text-connection.ts';
+import {
+  ConnectionError,
+  connectServer,
+  NODE_REMEDIES,
+  type ServerAccess,
+  type TextConnection,
+} from './text-connection.ts';
 
 /** Runs a read-only task on the client port of the first node that can complete it. */
 
@@ -34,7 +41,7 @@ export async function withAnyNode<T>(
       reason ??= error.reason;
       mistake ??= mistakeOf(error);
       wasReached ||= server !== undefined || reason !== undefined;
-      failures.push(`  ${error.message.startsWith(endpoint) ? '' : `${endpoint}: `}${error.message}`);
+      failures.push(`  ${error instanceof ConnectionError ? '' : `${endpoint}: `}${error.message}`);
     } finally {
       server?.close();
     }
@@ -53,7 +60,7 @@ export async function connectNode(node: ServerAccess): Promise<TextConnection> {
   } catch (error) {
     if (!timeout.signal.aborted) throw error;
     const endpoint = hostAndPort(node.address.host, node.address.port);
-    throw new RaftkvError('PEER_UNREACHABLE', `${endpoint} did not respond within ${CONNECT_TIMEOUT_MS / 1000} s`);
+    throw new ConnectionError('PEER_UNREACHABLE', `${endpoint} did not respond within ${CONNECT_TIMEOUT_MS / 1000} s`);
   } finally {
     clearTimeout(timer);
   }
@@ -65,7 +72,8 @@ export async function connectNode(node: ServerAccess): Promise<TextConnection> {
  */
 export function replyError(line: string, deniedRemedy: string): RaftkvError {
   const text = keyText(line);
-  if (isDenial(line)) return new RaftkvError('ACCESS_REFUSED', text.slice(text.indexOf('permission')), deniedRemedy);
+  if (isDenial(line))
+    return new RaftkvError('ACCESS_REFUSED', text.slice(text.indexOf(PERMISSION_DENIED_PREFIX)), deniedRemedy);
   if (isUnsupported(line))
     return new RaftkvError('REQUEST_REFUSED', `${TOO_OLD}: it replied "${text}"`, UPGRADE_REMEDY);
   return new RaftkvError(isNodeFailure(line) ? 'PEER_UNREACHABLE' : 'REQUEST_REFUSED', `the node replied "${text}"`);

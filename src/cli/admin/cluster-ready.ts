@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { findMissingConnections } from '../../server/feed/problems.ts';
 import { printError } from '../terminal/output.ts';
+import { isDenied } from './node-failure.ts';
 import type { NodeReport } from './node-status.ts';
 import { findStatusMistake } from './node-status.ts';
 
@@ -30,7 +31,7 @@ export async function waitUntilReady<State extends ClusterState>(
   for (let noticeAtMs = NOTICE_INTERVAL_MS; ; await pause(POLL_INTERVAL_MS)) {
     const overview = await collect();
     const [obstacle] = [...findObstacles(overview), ...(isStrict ? overview.healthProblems : [])];
-    if (obstacle === undefined || findStatusMistake(overview.reports) === 'ACCESS_REFUSED')
+    if (obstacle === undefined || isDenied(findStatusMistake(overview.reports)))
       return { overview, isOk: obstacle === undefined };
     const elapsedMs = performance.now() - startMs;
     if (elapsedMs >= seconds * 1000) {

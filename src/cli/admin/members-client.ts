@@ -21,6 +21,7 @@ import {
   failureOf,
   findMistake,
   formatFailures,
+  isDenied,
   NodeFailure,
 } from './node-failure.ts';
 
@@ -189,7 +190,7 @@ async function tryNode(
   if (result.kind === 'answered') return result;
   const { kind, status, body } = result;
   if (body === null || status === 503 || redirectOf(result) !== null) return result;
-  const code = kind === 'ACCESS_REFUSED' ? kind : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
+  const code = isDenied(kind) ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
 }
 

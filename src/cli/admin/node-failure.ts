@@ -7,14 +7,19 @@ import type { FailureBody } from '../../server/admin/responses.ts';
 
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
-/** Why a running server is unusable with this configuration. If no node is reached, this becomes the error's code. */
-export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED';
+/** Why a running server is unusable with this configuration. If no node is reached, this decides the error's code. */
+export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'CERTIFICATE_DENIED';
 
 /**
  * `down`: nothing listens at the address. `silent`: there was no valid response, so the request may have taken effect.
  * `rejected`: the node responded with an error other than a denial.
  */
 type FailureKind = Mistake | 'down' | 'silent' | 'rejected';
+
+/** Whether a node has denied access, because of the login or the certificate. Both have the code ACCESS_REFUSED. */
+export function isDenied(kind: FailureKind | undefined): kind is 'ACCESS_REFUSED' | 'CERTIFICATE_DENIED' {
+  return kind === 'ACCESS_REFUSED' || kind === 'CERTIFICATE_DENIED';
+}
 
 export const NOT_A_NODE = 'the server is not a raftkv node';
 export const TOO_OLD = 'the node is too old for this command';
@@ -58,13 +63,14 @@ export function failureOf(error: unknown, msMax: number): NodeFailure {
 }
 
 /** For the errors of a client port. */
-export function mistakeOf(error: Error): Mistake | undefined {
+export function mistakeOf(error: Error): typeof TLS_REFUSED | undefined {
   return error.cause === TLS_REFUSED ? TLS_REFUSED : undefined;
 }
 
 /** The response of a node that was reached explains more than another node's mistake. */
 export function findMistake(failed: readonly FailedNode[]): Mistake | undefined {
   const kinds = failed.map(({ failure }) => failure.kind);
+  if (kinds.includes('CERTIFICATE_DENIED')) return 'CERTIFICATE_DENIED';
   if (kinds.includes('ACCESS_REFUSED')) return 'ACCESS_REFUSED';
   if (kinds.includes('rejected')) return undefined;
   return kinds.find((kind) => kind === 'WRONG_CLUSTER' || kind === 'TLS_REFUSED');
@@ -95,6 +101,7 @@ const MISTAKES: Readonly<Record<Mistake, Explanation>> = {
     'the admin port denied access',
     'The CLI logs in as the first user in authFile. Check its password, and its grants with `raftkv permissions check`.',
   ],
+  CERTIFICATE_DENIED: ['the admin port denied access', CERTIFICATE_REMEDY],
 };
 const OUTAGE: Explanation = [
   'no node can be reached',
@@ -104,21 +111,11 @@ const OUTAGE: Explanation = [
 /** @param reasons one line per node */
 export function unreachableError(reasons: string, mistake?: Mistake, outage = OUTAGE): RaftkvError {
   const [summary, remedy] = mistake ? MISTAKES[mistake] : outage;
-  return new RaftkvError(mistake ?? 'PEER_UNREACHABLE', `${summary}:\n${reasons}`, remedy);
-}
-
-export function deniesCertificate(failure: NodeFailure | null): boolean {
-  return failure?.body?.remedy === CERTIFICATE_REMEDY;
-}
-
-/** @param reasons one line per node */
-export function deniedCertificateError(reasons: string): RaftkvError {
-  const [summary] = MISTAKES.ACCESS_REFUSED;
-  return new RaftkvError('ACCESS_REFUSED', `${summary}:\n${reasons}`, CERTIFICATE_REMEDY);
+  const code = isDenied(mistake) ? 'ACCESS_REFUSED' : mistake;
+  return new RaftkvError(code ?? 'PEER_UNREACHABLE', `${summary}:\n${reasons}`, remedy);
 }
 
 /** @param outage applies if the failures show no mistake */
 export function allFailedError(failed: readonly FailedNode[], outage?: Explanation): RaftkvError {
-  if (failed.some(({ failure }) => deniesCertificate(failure))) return deniedCertificateError(formatFailures(failed));
   return unreachableError(formatFailures(failed), findMistake(failed), outage);
 }

@@ -1,10 +1,10 @@
 import type { ConnectionOptions } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
-import { RaftkvError } from '../../base/errors.ts';
+import { LIMIT_REMEDIES, RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
-import { failureError, reasonOfReply } from '../../client/nodes/outcomes.ts';
-import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket, type TlsSettingNames } from '../../client/nodes/socket.ts';
+import { reasonOfReply } from '../../client/nodes/outcomes.ts';
+import { findTlsMistake, openSocket, type TlsSettingNames } from '../../client/nodes/socket.ts';
 import { TLS_REMEDY } from '../../client/nodes/tls-check.ts';
 import { keyText } from '../terminal/output.ts';
 import { type Current, currentLogin, currentOf, type ServerLogin, switchLogin } from './credentials.ts';
@@ -47,6 +47,9 @@ export interface TextConnection {
   disableIdleTimeout(): void;
   close(): void;
 }
+
+/** The message starts with the server's address, unlike that of an error about a reply. */
+export class ConnectionError extends RaftkvError {}
 
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_TIMEOUT_MS = 15_000;
@@ -132,10 +135,8 @@ async function logInIfRequired(server: TextConnection, access: ServerAccess, log
     const line = await requestLine(server, text);
     const reason = reasonOfReply(line);
     if (reason === undefined) return line;
-    throw failureError('PEER_UNREACHABLE', {
-      message: `${endpoint} rejected the connection: ${keyText(line)}`,
-      reason,
-    });
+    const message = `${endpoint} rejected the connection: ${keyText(line)}`;
+    throw new ConnectionError('PEER_UNREACHABLE', message, LIMIT_REMEDIES[reason], undefined, reason);
   };
   const probe = access.verify === undefined ? loginProbe(login) : operatorProbe(login);
   if (!(await request(probe)).startsWith(LOGIN_REQUIRED)) return;
@@ -207,7 +208,7 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   const diagnose = (error: Error | null) => {
     if (socket.bytesRead > 0) return;
     const mistake = findTlsMistake(socket, error, tlsOptions?.cert !== undefined, access.tlsSettingNames);
-    if (!mistake?.endsWith(AMBIGUOUS_HANG_UP)) tlsMistake ??= mistake;
+    if (mistake?.kind === 'tls-refused') tlsMistake ??= mistake.message;
   };
   socket.on('end', () => diagnose(null));
   socket.on('error', (error) => {
@@ -217,8 +218,8 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   socket.on('close', () => {
     failure ??=
       tlsMistake === null
-        ? new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy)
-        : new RaftkvError('PEER_UNREACHABLE', `${endpoint}: ${tlsMistake}`, remediesFor(access).tls, TLS_REFUSED);
+        ? new ConnectionError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy)
+        : new ConnectionError('PEER_UNREACHABLE', `${endpoint}: ${tlsMistake}`, remediesFor(access).tls, TLS_REFUSED);
     pending?.reject(failure);
     pending = null;
   });

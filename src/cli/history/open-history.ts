@@ -123,7 +123,7 @@ async function openWithNodes(
       ? await downloadAfter(null).catch((error: unknown) => {
           // The older entries take far more temporary space than the newer ones, and the caller may not need them.
           if (!(error instanceof RaftkvError)) throw error;
-          onNote(`Warning: the nodes' older entries are left out, because ${summaryOf(error)}.`);
+          onNote(`Warning: the nodes' older entries are left out, because ${error.message}.`);
           return downloadAfter(folder.catalog);
         })
       : await downloadAfter(folder?.catalog ?? null);
@@ -164,14 +164,9 @@ function fallBackToFolder(
     const choices = `To read ${folder.path} alone, add --offline. For the cluster's current state, omit --at.`;
     throw new RaftkvError('DIVERGED', error.message, `${choices} ${error.remedy}`);
   }
-  const reason = cluster?.survey.clusterId === '' ? describeNoNode(cluster.survey) : summaryOf(error);
+  const reason = cluster?.survey.clusterId === '' ? describeNoNode(cluster.survey) : error.message;
   onNote(`Using only the archive, because ${reason}.`);
   return openFolder(folder);
-}
-
-/** Leaves out the lines about individual nodes. */
-function summaryOf({ message }: RaftkvError): string {
-  return message.replace(/:\n.*/s, '');
 }
 
 /** Returns null if the cluster is not to be contacted, or the archive has to do without the operator's credentials. */

@@ -9,17 +9,12 @@ import type { Config } from '../../config/schema.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
 import { withSilenceWarnings } from '../admin/liveness.ts';
 import { LEADER_WAIT_MS } from '../admin/members-client.ts';
-import { deniedCertificateError, deniesCertificate, unreachableError } from '../admin/node-failure.ts';
+import { unreachableError } from '../admin/node-failure.ts';
 import { filterByClusterId, type NodeReport } from '../admin/node-status.ts';
 import { type ClockSkew, measureSkew, NO_SKEW } from './clocks.ts';
 import { createClusterSource } from './cluster-source.ts';
 
 const LEADER_POLL_MS = 100;
-
-export interface ClusterSurvey extends Survey {
-  /** Whether ACCESS_REFUSED is due to the certificate, and not to the login. */
-  readonly isCertificateDenied?: boolean;
-}
 
 /** The running cluster, as the commands that read an archive see it. */
 export interface RunningCluster {
@@ -27,7 +22,7 @@ export interface RunningCluster {
   readonly access: OperatorAccess;
   readonly source: Source;
   /** Taken when the command started. */
-  readonly survey: ClusterSurvey;
+  readonly survey: Survey;
   readonly skew: ClockSkew;
 }
 
@@ -43,9 +38,7 @@ export async function surveyCluster(config: Config, leaderWaitMs = LEADER_WAIT_M
   const survey = await surveyAfterElection(source, systemClock, leaderWaitMs);
   // Without a leader, the few nodes that respond may be the ones with wrong clocks.
   const skew = hasLeader(survey) ? measureSkew(filterByClusterId(reports, survey.clusterId), startedAtMs) : NO_SKEW;
-  const isCertificateDenied =
-    survey.mistake === 'ACCESS_REFUSED' && reports.some(({ failure }) => deniesCertificate(failure));
-  return { config, access, source, survey: { ...survey, isCertificateDenied }, skew };
+  return { config, access, source, survey, skew };
 }
 
 /** Waits for up to `waitMs` if nodes respond but none leads. */
@@ -65,14 +58,13 @@ export function hasLeader({ nodes }: Survey): boolean {
 }
 
 /** Explains a survey that found no node. */
-export function noNodeError({ mistake, failures, isCertificateDenied }: ClusterSurvey): RaftkvError {
-  if (isCertificateDenied) return deniedCertificateError(failures.join('\n'));
+export function noNodeError({ mistake, failures }: Survey): RaftkvError {
   return mistake ? unreachableError(failures.join('\n'), mistake) : unreachableSourceError(failures);
 }
 
 /** The same as a short clause. */
-export function describeNoNode({ mistake, isCertificateDenied }: ClusterSurvey): string {
-  if (isCertificateDenied) return 'the nodes rejected the certificate (`raftkv status` shows why)';
+export function describeNoNode({ mistake }: Survey): string {
+  if (mistake === 'CERTIFICATE_DENIED') return 'the nodes rejected the certificate (`raftkv status` shows why)';
   return mistake === 'ACCESS_REFUSED'
     ? 'the nodes rejected the login (check the password and the grants of the first user in authFile)'
     : 'no node could be reached';

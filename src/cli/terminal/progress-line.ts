@@ -11,8 +11,11 @@ const UPDATE_INTERVAL_MS = { terminal: 50, file: 5_000 };
 const CLEAR_LINE = '\r\u001b[K';
 
 export interface ProgressLine {
-  /** `name` identifies the phase, for rate limiting; `text` is the line to display. */
-  show(name: string, text: string): void;
+  /**
+   * `name` identifies the phase, for rate limiting; `text` is the line to display.
+   * @param isAdvice prints the line in full and keeps it, so that a command in it can be copied
+   */
+  show(name: string, text: string, isAdvice?: boolean): void;
   /** Clears the progress line. Call this before printing anything else. */
   end(): void;
 }
@@ -31,8 +34,8 @@ export function createDelayedProgressLine(): ProgressLine {
   const line = createProgressLine(process.stderr);
   const startedMs = performance.now();
   return {
-    show(name, text) {
-      if (performance.now() - startedMs > INITIAL_DELAY_MS) line.show(name, text);
+    show(name, text, isAdvice) {
+      if (performance.now() - startedMs > INITIAL_DELAY_MS) line.show(name, text, isAdvice);
     },
     end: line.end,
   };
@@ -43,10 +46,9 @@ export function createProgressLine(stream: Pick<NodeJS.WriteStream, 'write'> & O
   let shownName = '';
   let shownAtMs = 0;
   return {
-    show(name, text) {
+    show(name, text, isAdvice) {
       const nowMs = performance.now();
-      // A line that suggests a command is printed in full, so that the command can be copied.
-      const isTransient = isInPlace && !text.includes('`raftkv ');
+      const isTransient = isInPlace && !isAdvice;
       const repeatMs = isTransient ? UPDATE_INTERVAL_MS.terminal : UPDATE_INTERVAL_MS.file;
       if (name === shownName && nowMs - shownAtMs < repeatMs) return;
       const line = printable(adaptMessage(text));

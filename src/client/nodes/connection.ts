@@ -21,7 +21,7 @@ import {
 } from './greeting.ts';
 import { describeReply, type Failure, reasonOfReply } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
-import { findTlsMistake, isHangUp, openSocket, type TlsSettingNames } from './socket.ts';
+import { findTlsMistake, isHangUp, openSocket, type TlsMistake, type TlsSettingNames } from './socket.ts';
 import { IdleTimer } from './timers.ts';
 import type { PacedHandshake, TlsPacing } from './tls-pacing.ts';
 
@@ -91,7 +91,7 @@ export interface CloseInfo extends Failure {
     | 'failed'
     /** The server closed the connection without sending anything. */
     | 'hung-up'
-    | 'tls'
+    | TlsMistake['kind']
     | 'not-raftkv'
     /** The node answered the greeting with an error, for example because it has too many connections. */
     | 'rejected'
@@ -366,7 +366,7 @@ export class Connection<Request> {
     const message = error?.message ?? 'the node closed the connection';
     if (this.#receivedAtMs !== null) return this.#close('failed', message);
     const mistake = findTlsMistake(this.#socket, error, this.#hasCertificate, this.#settings.tlsSettingNames);
-    if (mistake !== null) return this.#close('tls', mistake);
+    if (mistake !== null) return this.#close(mistake.kind, mistake.message);
     return this.#close(isHangUp(error) ? 'hung-up' : 'failed', message, reasonOf(error));
   }
 

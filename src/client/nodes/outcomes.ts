@@ -15,7 +15,7 @@ export interface Failure {
 }
 
 /** The only code that recognizes a limit in a response. Everything else uses `RaftkvError.reason`. */
-export function reasonOfReply(line: string): ErrorReason | undefined {
+export function reasonOfReply(line: string): keyof typeof LIMIT_REMEDIES | undefined {
   if (line === texts.OUT_OF_MEMORY) return 'STORE_FULL';
   if (line === texts.WRITE_REFUSED_DISK_FULL) return 'DISK_FULL';
   const isUserAtLimit = line.startsWith(`SERVER_ERROR ${texts.TOO_MANY_USER_CONNECTIONS_PREFIX}`);

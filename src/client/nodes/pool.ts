@@ -20,10 +20,8 @@ import { HealthCheck } from './health-check.ts';
 import { connectionError, type Failure, unreachableError } from './outcomes.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
-import { isTlsMistake, TLS_REMEDY, TlsCheck } from './tls-check.ts';
+import { TLS_REMEDY, TlsCheck } from './tls-check.ts';
 import { TlsPacing } from './tls-pacing.ts';
-
-const UNTRIED = 'has not been tried, or is still connecting';
 
 export interface PoolListener {
   /** `isAvailable` has become true for some node. */
@@ -49,8 +47,8 @@ interface NodeState {
   cancelBackoff: () => void;
   /** Whether the observer was last told that the client is connected to this node. */
   isConnected: boolean;
-  /** How the latest connection has failed. Null if the node has answered a greeting since. */
-  problem: string | null;
+  /** How the latest connection has failed. Null if the node has answered a greeting since; undefined until either. */
+  problem: string | null | undefined;
   /** Whether the latest connection that has failed did so because of TLS. */
   hasTlsMistake: boolean;
   silentConnectionCount: number;
@@ -131,10 +129,13 @@ export class NodePool {
   explainOutage(last: Failure | null): Failure {
     const { all } = this.endpoints;
     const isReachable = all.some((node) => this.#stateOf(node).problem === null);
-    const nodes = all.map((node) => this.#stateOf(node).problem ?? `${node.label} connects but does not answer`);
+    const nodes = all.map((node) => {
+      const { problem = `${node.label} has not been tried, or is still connecting` } = this.#stateOf(node);
+      return problem ?? `${node.label} connects but does not answer`;
+    });
     if (last?.reason !== undefined)
       return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
-    const unreachable = all.some((node) => this.#stateOf(node).problem?.endsWith(UNTRIED))
+    const unreachable = all.some((node) => this.#stateOf(node).problem === undefined)
       ? 'no node is reachable so far'
       : 'no node is reachable';
     const summary = isReachable ? 'the cluster may have lost its majority' : unreachable;
@@ -208,7 +209,7 @@ export class NodePool {
         const info = this.#tlsCheck.diagnose(node, closed);
         if (info.cause !== 'closed-by-client') {
           this.#stateOf(node).problem = info.message;
-          this.#stateOf(node).hasTlsMistake = isTlsMistake(info);
+          this.#stateOf(node).hasTlsMistake = info.cause === 'tls-refused';
         }
         // An idle client emits no error, so only its standby notices an outage.
         this.#owesConnect ||= info.cause === 'failed' && connection.clusterNotice === null;
@@ -339,7 +340,7 @@ export class NodePool {
         retries: 0,
         cancelBackoff: () => {},
         isConnected: false,
-        problem: `${node.label} ${UNTRIED}`,
+        problem: undefined,
         hasTlsMistake: false,
         silentConnectionCount: 0,
       };

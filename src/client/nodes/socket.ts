@@ -20,9 +20,14 @@ import {
 } from '../../base/trust-anchors.ts';
 import type { NodeAddress } from './greeting.ts';
 
+interface SocketTarget {
+  readonly address: NodeAddress;
+  readonly lookup?: LookupFunction;
+}
+
 /** @param inspectsCertificate for a caller that does not retry, and so must explain the first hangup */
 export function openSocket(
-  { address, lookup }: { readonly address: NodeAddress; readonly lookup?: LookupFunction },
+  { address, lookup }: SocketTarget,
   tls: ConnectionOptions | null,
   inspectsCertificate = false,
 ): Socket {
@@ -58,13 +63,22 @@ function secureContextOf(tls: ConnectionOptions): SecureContext {
 }
 
 /** Recorded after the handshake, because a closed socket has no certificates. */
-const certificateFlaws = new WeakMap<Socket, string | null>();
+const certificateFlaws = new WeakMap<Socket, TlsMistake | null>();
+
+export interface TlsMistake {
+  /** `tls-suspected` means that an outage looks the same, or that waiting may help, so callers keep retrying. */
+  readonly kind: 'tls-refused' | 'tls-suspected';
+  readonly message: string;
+}
+
+const refused = (message: string): TlsMistake => ({ kind: 'tls-refused', message });
+const suspected = (message: string): TlsMistake => ({ kind: 'tls-suspected', message });
 
 /**
  * Says why a node must reject the client's certificate. Null for a proxy, which may trust any CA.
  * @param ca CAs that the node may trust besides its own issuer, as it does during a CA rotation
  */
-export function findCertificateFlaw(socket: Socket, ca: ConnectionOptions['ca'] = []): string | null {
+export function findCertificateFlaw(socket: Socket, ca: ConnectionOptions['ca'] = []): TlsMistake | null {
   if (!(socket instanceof TLSSocket)) return null;
   const own = socket.getX509Certificate();
   // A server lists its signature algorithms only when it requests a certificate.
@@ -72,14 +86,16 @@ export function findCertificateFlaw(socket: Socket, ca: ConnectionOptions['ca'] 
   const { subjectaltname, issuerCertificate } = socket.getPeerCertificate(true);
   if (!subjectaltname?.includes('URI:raftkv:') || issuerCertificate === undefined) return null;
   const rejected = 'the node does not accept the client certificate';
-  if (Date.parse(own.validTo) < systemClock.wallMs()) return `${rejected}, which expired on ${own.validTo}; renew it`;
+  if (Date.parse(own.validTo) < systemClock.wallMs())
+    return refused(`${rejected}, which expired on ${own.validTo}; renew it`);
   if (!allowsPurpose(own, CLIENT_AUTHENTICATION))
-    return `${rejected}, whose extended key usage lacks client authentication`;
+    return refused(`${rejected}, whose extended key usage lacks client authentication`);
   const issuers = [new X509Certificate(issuerCertificate.raw), ...[ca].flat().flatMap(certificatesInPem)];
-  if (!issuers.some(({ publicKey }) => own.verify(publicKey))) return `${rejected}, which is from another CA`;
-  // It may become valid in a moment, so this must not stop the client from retrying.
+  if (!issuers.some(({ publicKey }) => own.verify(publicKey))) return refused(`${rejected}, which is from another CA`);
   const isEarly = Date.parse(own.validFrom) > systemClock.wallMs();
-  return isEarly ? `the client certificate is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}` : null;
+  return isEarly
+    ? suspected(`the client certificate is not valid before ${own.validFrom}; ${AMBIGUOUS_HANG_UP}`)
+    : null;
 }
 
 /** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
@@ -92,7 +108,7 @@ const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TO
 /** Other TLS errors also occur during outages. */
 const MISMATCH_CODE = /CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|PROTOCOL/;
 /** A node rejects a certificate without an alert, so the two causes look alike. */
-export const AMBIGUOUS_HANG_UP = 'the node does not accept the client certificate, or is down behind a proxy';
+const AMBIGUOUS_HANG_UP = 'the node does not accept the client certificate, or is down behind a proxy';
 
 /** Whether the other side has closed the connection, rather than refused it. Null stands for an orderly close. */
 export function isHangUp(error: Error | null): boolean {
@@ -100,6 +116,26 @@ export function isHangUp(error: Error | null): boolean {
 }
 
 export const TLS_NOT_SET = 'the node requires TLS, but tls is not set';
+
+/**
+ * A TLS port hangs up on plain text, but so does a proxy whose node is down. Only a response over TLS tells them apart.
+ * @param request must be harmless and hold no secret, because the server's certificate is not verified
+ * @param onTls called before the socket closes, if the server responds or demands a client certificate
+ */
+export function probeTls(target: SocketTarget, request: string, timeoutMs: number, onTls: () => void): Socket {
+  const socket = openSocket(target, { rejectUnauthorized: false });
+  socket.setTimeout(timeoutMs, () => socket.destroy());
+  socket.on('error', () => {});
+  return socket.once('secureConnect', () => {
+    socket.once('data', () => {
+      onTls();
+      socket.destroySoon();
+    });
+    socket.on('error', (error) => findTlsMistake(socket, error) && onTls());
+    // A proxy may drop the response once the client has closed its side.
+    socket.write(request);
+  });
+}
 
 /** Where the user has configured the CA, and the client's certificate and key. */
 export interface TlsSettingNames {
@@ -115,26 +151,30 @@ export function findTlsMistake(
   error: Error | null,
   hasCertificate = false,
   names = OPTION_NAMES,
-): string | null {
+): TlsMistake | null {
   if (!(socket instanceof TLSSocket)) return null;
   const code = codeOf(error);
-  if (NOT_TLS_CODES.includes(code)) return 'the server does not use TLS, but tls is set';
+  if (NOT_TLS_CODES.includes(code)) return refused('the server does not use TLS, but tls is set');
   if (code.endsWith('ALERT_CERTIFICATE_REQUIRED'))
-    return `the node requires a client certificate: set ${names.keyPair}`;
-  if (code.startsWith('ERR_SSL_')) return MISMATCH_CODE.test(code) ? `the TLS handshake failed (${code})` : null;
-  if (code === 'CERT_HAS_EXPIRED') return "the node's certificate or its CA has expired; renew it";
-  if (code === 'CERT_NOT_YET_VALID') return "the node's certificate or its CA is not valid yet; check the clocks";
+    return refused(`the node requires a client certificate: set ${names.keyPair}`);
+  if (code.startsWith('ERR_SSL_'))
+    return MISMATCH_CODE.test(code) ? refused(`the TLS handshake failed (${code})`) : null;
+  if (code === 'CERT_HAS_EXPIRED') return refused("the node's certificate or its CA has expired; renew it");
+  if (code === 'CERT_NOT_YET_VALID')
+    return refused("the node's certificate or its CA is not valid yet; check the clocks");
   const flaw = certificateFlaws.get(socket);
   if (isHangUp(error) && hasCertificate && flaw) return flaw;
   const opening = openings.get(socket);
   // A node also hangs up on a handshake that takes too long, because either side was frozen.
   const isPrompt = systemClock.monotonicMs() - (opening?.atMs ?? Number.POSITIVE_INFINITY) < HANDSHAKE_TIMEOUT_MS;
-  if (isHangUp(error)) return socket.authorized && hasCertificate && isPrompt ? AMBIGUOUS_HANG_UP : null;
+  if (isHangUp(error)) return socket.authorized && hasCertificate && isPrompt ? suspected(AMBIGUOUS_HANG_UP) : null;
   if (!socket.authorizationError) return null;
   // Node.js ignores whatever is not a certificate in `ca`, and then trusts nothing.
   if (opening?.ca && ![opening.ca].flat().some(hasPemCertificate))
-    return `${names.ca} contains no PEM certificate; pass the contents of the CA file, not its path`;
-  return `the node's certificate is not trusted; check ${names.ca} and the host name (${error?.message})`;
+    return refused(
+      `${names.ca} contains no PEM certificate; pass the contents of the CA file, not its path, with real line breaks`,
+    );
+  return refused(`the node's certificate is not trusted; check ${names.ca} and the host name (${error?.message})`);
 }
 
 function codeOf(error: Error | null): string {

@@ -7,14 +7,9 @@ import type { Socket } from 'node:net';
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClientSettings, CloseInfo } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket, TLS_NOT_SET } from './socket.ts';
+import { probeTls, TLS_NOT_SET } from './socket.ts';
 
 export const TLS_REMEDY = 'Correct the TLS setting or the certificate that the error names (docs/guides/security.md).';
-
-/** Whether a connection has failed because of a certificate or a TLS option, and not because of an outage. */
-export function isTlsMistake({ cause, message }: CloseInfo): boolean {
-  return cause === 'tls' && !message.endsWith(AMBIGUOUS_HANG_UP);
-}
 
 export class TlsCheck {
   readonly #endpoints: Endpoints;
@@ -38,7 +33,7 @@ export class TlsCheck {
   }
 
   recordFailure(node: Endpoint, info: CloseInfo): void {
-    this.#mistakes?.set(node, isTlsMistake(info) ? info.message : null);
+    this.#mistakes?.set(node, info.cause === 'tls-refused' ? info.message : null);
     const all = this.#endpoints.all.map((each) => this.#mistakes?.get(each));
     const proven = all.filter(Boolean);
     // One node with a bad certificate is no reason to fail while the others are restarting.
@@ -46,32 +41,17 @@ export class TlsCheck {
       this.#onMistake(new RaftkvError('TLS_REFUSED', proven[0], TLS_REMEDY));
   }
 
-  /** Replaces a hangup with its cause, once the node has proven to require TLS. */
+  /** Replaces a hangup with its cause, once an earlier hangup has led to a probe that proved that the node uses TLS. */
   diagnose(node: Endpoint, info: CloseInfo): CloseInfo {
     if (info.cause !== 'hung-up' || this.#settings.tls || this.#settings.dial) return info;
-    if (this.#tlsNodes.has(node)) return { ...info, cause: 'tls', message: `${node.label}: ${TLS_NOT_SET}` };
+    if (this.#tlsNodes.has(node)) return { ...info, cause: 'tls-refused', message: `${node.label}: ${TLS_NOT_SET}` };
     if (!this.#probes.has(node)) this.#probe(node);
     return info;
   }
 
-  /**
-   * A TLS port hangs up on plain text, but so does a proxy whose node is down. Only a response over TLS, and then
-   * another hangup, tells them apart. The probe need not verify the certificate, because it sends only a no-op.
-   */
   #probe(node: Endpoint): void {
-    const socket = openSocket(node, { rejectUnauthorized: false }).unref();
+    const socket = probeTls(node, 'mn\r\n', this.#settings.nodeTimeoutMs, () => this.#tlsNodes.add(node)).unref();
     this.#probes.set(node, socket);
     socket.once('close', () => this.#probes.delete(node));
-    socket.setTimeout(this.#settings.nodeTimeoutMs, () => socket.destroy());
-    socket.on('error', () => {});
-    socket.once('secureConnect', () => {
-      socket.once('data', () => {
-        this.#tlsNodes.add(node);
-        socket.end();
-      });
-      socket.on('error', (error) => findTlsMistake(socket, error) && this.#tlsNodes.add(node));
-      // A proxy may drop the response once the client has closed its side.
-      socket.write('mn\r\n');
-    });
   }
 }

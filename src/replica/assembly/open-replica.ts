@@ -218,7 +218,7 @@ function warnAboutNonMembers(
   const nonMembers = initial.nodes.map(({ id }) => id).filter((id) => !isMember(configuration, id));
   if (nonMembers.length === 0) return;
   logger.warn(
-    { nodes: nonMembers },
+    { nonMembers },
     `the configuration file lists nodes that are not members of the cluster; \`raftkv member add ${nonMembers[0]}\` adds the first`,
   );
 }

@@ -12,7 +12,7 @@ import { authenticateHeader, type Credentials, parseBasicAuth, WRONG_LOGIN } fro
 import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
 import type { Grants } from '../access/grants.ts';
 import { targetOf } from './request-target.ts';
-import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
+import { type AdminResponse, errorResponse, type FailureBody, responseFromError } from './responses.ts';
 
 /** Access control for the admin port: cross-site protection, a client certificate or password, and permissions. */
 
@@ -171,9 +171,11 @@ function verifiedCertificate(socket: Socket | TLSSocket): PeerCertificate | unde
 }
 
 function operatorCertificateRequired(cluster: string): AdminResponse {
-  return errorResponse(
-    403,
-    'this port requires the certificate of an operator',
-    `Present a client certificate with the subject alternative name URI:${operatorUri(cluster)}; \`raftkv certs\` creates one.`,
-  );
+  const body: FailureBody = {
+    error: 'this port requires the certificate of an operator',
+    code: '',
+    reason: 'OPERATOR_CERTIFICATE_REQUIRED',
+    remedy: `Present a client certificate with the subject alternative name URI:${operatorUri(cluster)}; \`raftkv certs\` creates one.`,
+  };
+  return { status: 403, body };
 }

@@ -22,6 +22,8 @@ export interface FailureBody {
   readonly code: string;
   /** What the caller can do about the error; may be empty. */
   readonly remedy: string;
+  /** Tells a denied certificate from a denied login. */
+  readonly reason?: 'OPERATOR_CERTIFICATE_REQUIRED';
 }
 
 export function errorResponse(status: number, error: string, remedy = ''): AdminResponse {

@@ -1,9 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import type { AddressInfo } from 'node:net';
+import { createServer as createHttpsServer, get } from 'node:https';
+import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { createServer } from 'node:tls';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -44,6 +46,17 @@ function configure(clientPort: number, adminPort: number): void {
     clientKey: 'certs/admin.key',
   };
   writeFileSync('cluster.json', JSON.stringify({ cluster: 'demo', nodes, tls }));
+}
+
+function removeTlsSetting(): void {
+  const config = JSON.parse(readFileSync('cluster.json', 'utf8'));
+  writeFileSync('cluster.json', JSON.stringify({ ...config, tls: undefined }));
+}
+
+async function serveAsAdminPort(server: Server): Promise<void> {
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  configure(closedPort(1), (server.address() as AddressInfo).port);
 }
 
 function identityOf(name: string): TlsIdentity {
@@ -153,13 +166,62 @@ it('during a CA rotation, a certificate of the new CA is not blamed for hangups'
 
 it('`status` says that the nodes require TLS if the configuration lacks tls', async () => {
   await serveNode('mutual');
-  writeFileSync(
-    'cluster.json',
-    JSON.stringify({ ...JSON.parse(readFileSync('cluster.json', 'utf8')), tls: undefined }),
-  );
+  removeTlsSetting();
   const { stdout, stderr } = await run('status');
   expect(stderr).toMatch(/the node requires TLS, but tls is not set.*TLS_REFUSED/s);
   expect(stdout + stderr).not.toMatch(/connection lost|no leader/);
+});
+
+it('`status` does not ask for TLS if a proxy accepts both TLS and plain text, and its node is down', async () => {
+  const HANDSHAKE_RECORD = 22;
+  const terminator = createServer(identityOf('node-2'), (socket) =>
+    socket
+      .on('error', () => {})
+      .resume()
+      .end(),
+  );
+  const proxy = createTcpServer((socket) =>
+    socket.once('data', (chunk) => {
+      socket.pause().unshift(chunk);
+      if (chunk[0] === HANDSHAKE_RECORD) terminator.emit('connection', socket);
+      else socket.destroy();
+    }),
+  );
+  await serveAsAdminPort(proxy);
+  removeTlsSetting();
+  const { stdout, stderr } = await run('status');
+  expect(stdout + stderr).toContain('connection lost');
+  expect(stdout + stderr).not.toContain('TLS');
+});
+
+describe('a denial by the admin port', () => {
+  function deny(body: object): Promise<void> {
+    const text = JSON.stringify({ code: '', remedy: '', ...body });
+    return serveAsAdminPort(
+      createHttpsServer(identityOf('node-2'), (_, response) => response.writeHead(403).end(text)),
+    );
+  }
+
+  it.each(ADMIN_COMMANDS)('is blamed on the certificate by `%s` for its reason, in any words', async (line) => {
+    await deny({ error: 'operators only', reason: 'OPERATOR_CERTIFICATE_REQUIRED' });
+    const { stderr } = await run(line);
+    expect(stderr).toMatch(/operators only.*tls\.clientCert.*ACCESS_REFUSED/s);
+    expect(stderr).not.toMatch(/Gave up|password/);
+  });
+
+  it('is shown as it is if it has no reason', async () => {
+    await deny({ error: 'this port requires the certificate of an operator' });
+    expect((await run('status')).stderr).toMatch(/requires the certificate of an operator.*ACCESS_REFUSED/s);
+  });
+
+  it('has a reason if the request has no certificate', async () => {
+    const tls = { identity: identityOf('node-2'), clientCertificates: 'requested' } as const;
+    const admin = await openAdminPort({ ...adminPortOptions(), tls });
+    onTestFinished(() => admin.close());
+    const request = get(`https://127.0.0.1:${admin.port}/status`, { ca: tls.identity.ca, agent: false });
+    const [response] = await once(request, 'response');
+    expect(await json(response)).toMatchObject({ reason: 'OPERATOR_CERTIFICATE_REQUIRED' });
+  });
 });
 
 it('`status` says that nodes which have not restarted with tls do not use it', async () => {

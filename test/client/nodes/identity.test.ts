@@ -7,7 +7,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import type { RaftkvError } from '../../../src/base/errors.ts';
 import { HANDSHAKE_TIMEOUT_MS, type PortTlsOptions } from '../../../src/base/tls.ts';
 import { createClient } from '../../../src/client/client.ts';
-import { AMBIGUOUS_HANG_UP, findTlsMistake, openSocket } from '../../../src/client/nodes/socket.ts';
+import { findTlsMistake, openSocket } from '../../../src/client/nodes/socket.ts';
 import { lead } from '../../../src/coordination/main.ts';
 import { EXPIRED, newAuthority } from '../../support/certificates.ts';
 import { serveStore } from '../../support/client-port.ts';
@@ -106,6 +106,7 @@ describe('a client with the wrong TLS options', async () => {
   const serve = async (tls: PortTlsOptions | null) => (await serveStore({}, new FakeReplica(), { tls })).port;
 
   const expired = await authority.issue({ commonName: 'client', validity: EXPIRED });
+  const caWith = (lineBreak: string) => String(own.ca).replaceAll('\n', lineBreak);
 
   it.each([
     ['no tls', mutual, undefined, 'requires TLS, but tls is not set'],
@@ -121,6 +122,14 @@ describe('a client with the wrong TLS options', async () => {
     ['an expired node certificate', { ...mutual, identity: expired }, own, 'or its CA has expired'],
     ['the wrong CA', mutual, { ...own, ca: stranger.ca }, 'check tls.ca'],
     ['a path for the CA', mutual, { ...own, ca: 'certs/ca.crt' }, 'pass the contents of the CA file, not its path'],
+    ['escaped line breaks in the CA', mutual, { ...own, ca: caWith('\\n') }, 'tls.ca contains no PEM certificate'],
+    ['spaces for line breaks in the CA', mutual, { ...own, ca: caWith(' ') }, 'with real line breaks'],
+    [
+      'the wrong CA, saved on Windows',
+      mutual,
+      { ...own, ca: `\ufeff${stranger.ca}`.replaceAll('\n', '\r\n') },
+      'check tls.ca',
+    ],
     ['TLS for a plain port', null, own, 'does not use TLS'],
   ])('fails before its timeout with %s, also if a node is down', async (_, server, tls, text) => {
     const { client } = clientOf([await serve(server), closedPort()], { ...(tls && { tls }), timeoutMs: 100_000 });
@@ -210,7 +219,7 @@ describe('a client with the right TLS options, whose node is down', async () => 
     onTestFinished(() => now.mockRestore());
     const socket = openSocket({ address: { host: '127.0.0.1', port } }, own);
     await once(socket.resume(), 'close');
-    expect(findTlsMistake(socket, null, true)).toBe(AMBIGUOUS_HANG_UP);
+    expect(findTlsMistake(socket, null, true)).toMatchObject({ kind: 'tls-suspected' });
     now.mockReturnValue(HANDSHAKE_TIMEOUT_MS);
     expect(findTlsMistake(socket, null, true)).toBeNull();
   });

@@ -5,6 +5,7 @@ import { commitIndexOf, NO_SURVEY, type Survey } from '../../../archive/source.t
 import { RaftkvError } from '../../../base/errors.ts';
 import { formatCountWithNoun } from '../../../base/format.ts';
 import type { Config } from '../../../config/schema.ts';
+import { isDenied } from '../../admin/node-failure.ts';
 import {
   type ArchiveFolder,
   type ArchiveOptions,
@@ -16,7 +17,6 @@ import {
   requireArchiveDirectory,
 } from '../../history/locate.ts';
 import {
-  type ClusterSurvey,
   compareHistories,
   describeNoNode,
   entriesBehind,
@@ -87,8 +87,8 @@ async function awaitCatchUp(directory: string, config: Config | null, survey: Su
 }
 
 /** Explains why the archive is not known to be up to date, or returns an empty string if it is. */
-function explainNotUpToDate(folder: ArchiveFolder, survey: ClusterSurvey, comparison: Comparison | null): string {
-  if (survey.mistake === 'ACCESS_REFUSED') return `The archive may be behind: ${describeNoNode(survey)}.`;
+function explainNotUpToDate(folder: ArchiveFolder, survey: Survey, comparison: Comparison | null): string {
+  if (isDenied(survey.mistake)) return `The archive may be behind: ${describeNoNode(survey)}.`;
   if (!hasLeader(survey))
     return 'The archive may be behind: no leader of the cluster could be reached to compare with.';
   const remedy = 'Check that `raftkv archive run` is running, and read its log.';

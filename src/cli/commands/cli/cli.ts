@@ -1,5 +1,6 @@
 import { RaftkvError, reasonOf } from '../../../base/errors.ts';
-import { INVALID_KEY_REMEDY } from '../../../client/arguments.ts';
+import { InvalidKeyError } from '../../../client/arguments.ts';
+import { callError, failedCallOf } from '../../../client/calls.ts';
 import { type ClientTarget, loadClientTarget, openClient, type TargetOptions } from '../../admin/client-target.ts';
 import { printWarning } from '../../terminal/command.ts';
 import { exitCodeUnderLock } from '../../terminal/exit-codes.ts';
@@ -244,6 +245,8 @@ async function runAndPrint(
 /** The library's errors name its functions, which are of no use in a shell. */
 function rethrowWithoutLibraryRemedy(error: unknown): never {
   if (!(error instanceof RaftkvError)) throw error;
-  const remedy = error.remedy === INVALID_KEY_REMEDY ? '' : error.remedy;
-  throw new RaftkvError(error.code, error.message.replace(/^getItem /, 'get '), remedy, error.cause, error.reason);
+  const call = failedCallOf(error);
+  const remedy = (call?.original ?? error) instanceof InvalidKeyError ? '' : error.remedy;
+  if (call?.operation === 'getItem') throw callError({ ...call, operation: 'get' }, remedy);
+  throw new RaftkvError(error.code, error.message, remedy, error.cause, error.reason);
 }

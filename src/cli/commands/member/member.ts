@@ -189,7 +189,7 @@ async function waitForChange(
         undoneSinceMs = Number.POSITIVE_INFINITY;
         if (phase.name === 'unreachable' && performance.now() < connectedByMs)
           progress.show('connecting', `waiting for node ${change.id} to connect`);
-        else progress.show(phase.name, phase.text);
+        else progress.show(phase.name, phase.text, phase.name === 'unreachable');
       } else {
         undoneSinceMs = Math.min(undoneSinceMs, performance.now());
         if (performance.now() - undoneSinceMs >= STALE_MS_MAX) {

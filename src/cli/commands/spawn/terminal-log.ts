@@ -49,7 +49,7 @@ export class TerminalLog {
   write(line: string, source: LineSource): void {
     const { show, isVerbose } = this.#options;
     const record = isVerbose() ? null : parseRecord(line);
-    if (record !== null && this.#absorbNonMemberWarning(record)) return;
+    if (record !== null && this.#absorbNonMemberWarning(record, source)) return;
     if (record === null || this.#phase === 'slow') show(line, source);
     else if (record['level'] !== 'info') show(source.nodeId === 0 ? summarize(record) : line, source);
     else if (this.#phase === 'starting') this.#hold(line, source);
@@ -57,10 +57,11 @@ export class TerminalLog {
       show(summarize(record), source);
   }
 
-  #absorbNonMemberWarning({ msg, nodes }: LogRecord): boolean {
-    const isList = Array.isArray(nodes) && String(msg).includes('not members');
-    if (isList) for (const id of nodes) this.#nonMemberIds.add(id);
-    return isList || this.#nonMemberIds.has(Number(/node (\d+) is not a member/.exec(String(msg))?.[1]));
+  #absorbNonMemberWarning({ nonMembers, refusal, claimedPeer }: LogRecord, { nodeId }: LineSource): boolean {
+    const isList = Array.isArray(nonMembers);
+    if (isList) for (const id of nonMembers) this.#nonMemberIds.add(id);
+    // A member logs whom it refused, and a non-member logs that it was refused.
+    return isList || (refusal === 'unknownPeer' && this.#nonMemberIds.has(Number(claimedPeer ?? nodeId)));
   }
 
   #hold(line: string, source: LineSource): void {
@@ -78,8 +79,8 @@ function parseRecord(line: string): LogRecord | null {
 }
 
 /** One restart produces these lines for every peer, from both ends. */
-function isAboutConnection({ msg }: LogRecord): boolean {
-  return String(msg).startsWith('connection to peer');
+function isAboutConnection(record: LogRecord): boolean {
+  return 'connected' in record;
 }
 
 /** The fields worth their space in an 80-column line, and their labels. */

@@ -36,11 +36,21 @@ describe('the log of spawn in a terminal', () => {
   it('shows crashes, elections and new process ids while serving', () => {
     const { log, write, messages } = createLog();
     log.enter('serving');
-    write(1, 'info', 'connection to peer is lost', { peer: 2 });
+    write(1, 'info', 'a peer has gone', { peer: 2, connected: false });
     write(0, 'warn', 'node 2 exited', { signal: 'SIGKILL' });
     write(1, 'info', 'node 3 is the leader', { leader: 3, term: 2 });
     write(0, 'info', 'node 2 started', { nodePid: 47 });
     expect(messages()).toEqual(['node 2 exited (SIGKILL)', 'node 3 is the leader (term 2)', 'node 2 started (pid 47)']);
+  });
+
+  it('hides the warnings about listed non-members, in any words, but no other refusal', () => {
+    const { write, messages } = createLog();
+    write(1, 'warn', 'listed', { nonMembers: [4] });
+    write(1, 'warn', 'refused node 4', { refusal: 'unknownPeer', claimedPeer: 4 });
+    write(4, 'warn', 'refused by node 1', { refusal: 'unknownPeer', peer: 1 });
+    write(1, 'warn', 'refused node 5', { refusal: 'unknownPeer', claimedPeer: 5 });
+    write(1, 'warn', 'another cluster', { refusal: 'wrongCluster', claimedPeer: 4 });
+    expect(messages()).toEqual(['refused node 5', 'another cluster']);
   });
 
   it('shows only problems and the outcome of a shutdown', () => {
