@@ -7,6 +7,7 @@ import {
   isThisMachine,
   waitForListenAddresses,
 } from '../base/addresses.ts';
+import { causeOf } from '../base/cause.ts';
 import { repeat, systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog } from '../base/logger.ts';
@@ -198,7 +199,10 @@ async function openOperatorPorts(assembly: NodeAssembly): Promise<{ admin: Admin
     readiness: readiness.current,
     diskSpace: () => diskSpace(directory),
     capacityProblems: watchCapacity(assembly),
-    warnings: () => [secrets.access.warning, ...secrets.reloadWarnings()].filter((warning) => warning !== ''),
+    warnings: () => [
+      causeOf('accessDiffers', secrets.access.warning),
+      ...secrets.reloadWarnings().map((text) => causeOf('reloadFailed', text)),
+    ],
   });
   const feed = new ClusterFeed({
     clock: systemClock,

@@ -1,4 +1,5 @@
 import type { ClusterView } from '../server/feed/types.ts';
+import type { FeedRefusal } from './model/disconnection.ts';
 import { connectToFeed } from './view/connection.ts';
 import { showDataLink } from './view/data-link.ts';
 import { createElectionDiagram } from './view/election-diagram.ts';
@@ -33,6 +34,7 @@ const renderers = [
 ];
 let lastView: ClusterView | null = null;
 let isDisconnected = false;
+let lastRefusal: FeedRefusal | null = null;
 let isFramePending = false;
 
 /**
@@ -45,7 +47,7 @@ function scheduleRender(): void {
 
 function renderPage(): void {
   isFramePending = false;
-  if (isDisconnected) showDisconnected(lastView);
+  if (isDisconnected) showDisconnected(lastView, lastRefusal);
   else if (lastView !== null) for (const renderSection of renderers) renderSection(lastView);
 }
 
@@ -57,8 +59,10 @@ connectToFeed(
     pulseIndicator();
     scheduleRender();
   },
-  () => {
+  (refusal) => {
     isDisconnected = true;
+    lastRefusal = refusal;
+    if (refusal?.isDenied) lastView = null;
     scheduleRender();
   },
 );

@@ -2,6 +2,7 @@
 // implementation is `assembly/node-replica.ts`.
 
 import type { BackgroundScheduler } from '../base/background-scheduler.ts';
+import type { Cause } from '../base/cause.ts';
 import type { Item, Op, ResultCode, ResultDetail, WriteCommand } from '../kv/operations/operations.ts';
 import type {
   ClusterId,
@@ -228,8 +229,11 @@ export interface ReplicaStatus {
    * healthy.
    */
   readonly healthProblem: string;
+  readonly healthProblemCode: Cause['code'];
   /** Problems that an operator should fix even though the cluster is serving. Only the leader reports clock skew. */
   readonly warnings: readonly string[];
+  /** The code of each of `warnings`. */
+  readonly warningCodes: readonly Cause['code'][];
   /** How much more slowly than another voter this node reaches a majority. Empty unless it is a slow node. */
   readonly slowness: string;
 }

@@ -6,6 +6,9 @@ import type { ConnectionProblem } from './types.ts';
 /** A peer that is not connected, with the reason. */
 export type MissingPeer = ConnectionProblem & { readonly id: number };
 
+/** Whether the peer refuses this node because it does not know it as a member. */
+export const isRefusedAsUnknown = ({ refusal }: ConnectionProblem): boolean => refusal === 'unknownPeer';
+
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function describeMissingPeers(peers: readonly MissingPeer[]): string {
   return `${nodesText(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;

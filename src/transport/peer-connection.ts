@@ -297,7 +297,8 @@ export class PeerConnection {
     if (isPeerProtocolError(cause)) this.#counters.invalidFrames += 1;
     // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
-    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: describeDialFailure(cause) };
+    const refusal = remoteRefusalCode ?? undefined;
+    if (isInformative) this.#lastProblem = { refused: isRefusal(cause), problem: describeDialFailure(cause), refusal };
     // An earlier connection shows that the families are no obstacle, for example because a proxy translates them.
     const mismatch =
       isInformative && this.#channel === 'main' && this.#counters.connects === 0

@@ -60,6 +60,8 @@ export interface ConnectionProblem {
   readonly refused: boolean;
   /** A human-readable reason. Empty before the first connection attempt. */
   readonly problem: string;
+  /** The `RefusalCode` with which the peer refused this node, if it did. */
+  readonly refusal?: string | undefined;
 }
 
 export const NO_PROBLEM: ConnectionProblem = { refused: false, problem: '' };

@@ -257,6 +257,8 @@ export class FakeReplica implements Replica {
       firstLogIndex: 1,
       refusesWrites: false,
       healthProblem: '',
+      healthProblemCode: '',
+      warningCodes: [],
       warnings: [],
     };
   }

@@ -261,7 +261,11 @@ describe('a peer whose address changes', () => {
     const unknown = await startNode({ id: 7, peers: {} });
     const two = await startNode({ id: 2, peers: { 1: unknown.transport.port }, limits: TALKATIVE });
     await two.until(() => (two.transport.stats().peers[0]?.refusals ?? 0) > 0);
-    expect(two.transport.problemOf(1)).toEqual({ refused: true, problem: expect.stringContaining('node 7') });
+    expect(two.transport.problemOf(1)).toEqual({
+      refused: true,
+      refusal: 'wrongAddressee',
+      problem: expect.stringContaining('node 7'),
+    });
     expect(two.transport.problemOf(5)).toBe(NO_PROBLEM);
   });
 

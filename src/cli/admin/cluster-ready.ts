@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { findMissingConnections } from '../../server/feed/problems.ts';
+import { findMissingConnections, type Problem } from '../../server/feed/problems.ts';
 import { printError } from '../terminal/output.ts';
 import { isDenied } from './node-failure.ts';
 import type { NodeReport } from './node-status.ts';
@@ -14,7 +14,7 @@ interface ClusterState {
   readonly leader: number;
   /** What was committed when the nodes were first queried. */
   readonly commitIndex: number;
-  readonly healthProblems: readonly string[];
+  readonly healthProblems: readonly Problem[];
 }
 
 const POLL_INTERVAL_MS = 250;
@@ -30,7 +30,8 @@ export async function waitUntilReady<State extends ClusterState>(
   const startMs = performance.now();
   for (let noticeAtMs = NOTICE_INTERVAL_MS; ; await pause(POLL_INTERVAL_MS)) {
     const overview = await collect();
-    const [obstacle] = [...findObstacles(overview), ...(isStrict ? overview.healthProblems : [])];
+    const problems = isStrict ? overview.healthProblems.map(({ text }) => text) : [];
+    const [obstacle] = [...findObstacles(overview), ...problems];
     if (obstacle === undefined || isDenied(findStatusMistake(overview.reports)))
       return { overview, isOk: obstacle === undefined };
     const elapsedMs = performance.now() - startMs;
@@ -60,7 +61,7 @@ function findObstacles(state: ClusterState): string[] {
     ...unqueried.map((id) => `the address of node ${id} is unknown`),
     ...ofMembers.flatMap(({ response }) => (response && findNodeObstacle(response, state)) || []),
     ...(leader === 0 ? ['the cluster has no leader'] : []),
-    ...findMissingConnections(replicas),
+    ...findMissingConnections(replicas).map(({ text }) => text),
   ];
 }
 

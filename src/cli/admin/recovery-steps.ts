@@ -5,9 +5,10 @@ import { nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { type RecoveryStep, recoverySteps } from '../../replica/health/recovery-steps.ts';
 import { fitLine } from '../terminal/fit.ts';
-import type { NodeReport } from './node-status.ts';
+import { filterByClusterId, type NodeReport } from './node-status.ts';
 
 interface ClusterState {
+  readonly clusterId: string;
   readonly reports: readonly NodeReport[];
   readonly voters: readonly number[];
   /** 0 if there is none. */
@@ -21,10 +22,12 @@ export interface RecoveryAdvice {
 }
 
 /** Returns null unless voters have lost data and no majority is intact. */
-export function findRecoveryAdvice(config: Config, { reports, voters, leader }: ClusterState): RecoveryAdvice | null {
+export function findRecoveryAdvice(config: Config, state: ClusterState): RecoveryAdvice | null {
+  const { clusterId, reports, voters, leader } = state;
+  // A restored cluster has no vote before its members have joined, but has lost nothing.
+  if (filterByClusterId(reports, clusterId).some(({ response }) => response?.reasonCode === 'awaitingMembers'))
+    return null;
   const replicas = reports.flatMap(({ node, response }) => (voters.includes(node.id) && response?.replica) || []);
-  // A sole voter without a vote is a restored node that waits for its members, and says so itself.
-  if (replicas.some((replica) => replica.voters.length === 1 && replica.voters[0] === replica.nodeId)) return null;
   const lost = replicas.filter(({ lifecycle }) => lifecycle !== 'normal').map(({ nodeId }) => nodeId);
   // The nodes of a new cluster have no data either.
   const hasRun = replicas.some(({ lifecycle, term }) => lifecycle === 'recovering' || term > 0);

@@ -1,19 +1,23 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
+import { distinctCauses } from '../../base/cause.ts';
 import { bytesText, formatCountWithNoun } from '../../base/format.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { Resource } from '../../server/feed/capacity.ts';
+import { describeNode, type Membership, membershipIn, reportedRoleOf } from '../../server/feed/phase.ts';
 import {
-  describeNode,
-  explainNotReady,
-  membershipIn,
-  omitAdviceToAdd,
-  reportedRoleOf,
-} from '../../server/feed/phase.ts';
-import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
+  type CheckedNode,
+  findHealthProblems,
+  type HealthReport,
+  type Problem,
+  problemOf,
+  reasonOf,
+  warningsOf,
+  wordCause,
+} from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import { loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
 import { type ConfigOptions, loadClientConfig } from '../admin/client-config.ts';
@@ -71,7 +75,7 @@ interface ClusterOverview {
   /** A description of the upgrade in progress; empty if there is none. */
   readonly upgrade: string;
   /** Problems that the nodes report or that follow from comparing their reports, without duplicates. */
-  readonly healthProblems: readonly string[];
+  readonly healthProblems: readonly Problem[];
 }
 
 /** Returns the exit code. */
@@ -111,8 +115,7 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const upgrade = describeUpgrade(versions);
   const state = { voters, members, unlisted, leader, ...rejections, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, commitIndex: newest?.commitIndex ?? 0, ...state };
-  const problems = healthProblemsOf(overview, newest, config);
-  return { ...overview, healthProblems: [...new Set(leader === 0 ? problems.map(omitAdviceToAdd) : problems)] };
+  return { ...overview, healthProblems: healthProblemsOf(overview, newest, config) };
 }
 
 /**
@@ -164,34 +167,64 @@ function agreedLeader(reports: readonly NodeReport[], voters: readonly number[])
   return 0;
 }
 
-function healthProblemsOf(
-  { clusterId, reports, members, unlisted }: Omit<ClusterOverview, 'healthProblems'>,
-  newest: ReplicaStatus | null,
-  config: Config,
-): string[] {
-  const problems = reports.flatMap(({ node, response, failure }) => {
-    const isMember = members === null || members.includes(node.id);
-    if (!isMember) return [`node ${node.id} is in cluster.json, but not a member`];
-    if (response === null) return [`node ${node.id} is unreachable: ${failure.message}`];
-    // A different host means the node responded at its membership address after the configured one failed.
-    const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
-    const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json lists a different host`] : [];
-    return [...moved, ...nodeProblems(response, clusterId, newest)];
+type ClusterFacts = Omit<ClusterOverview, 'healthProblems'>;
+
+function healthProblemsOf(overview: ClusterFacts, newest: ReplicaStatus | null, config: Config): Problem[] {
+  const { clusterId, reports, leader, commitIndex } = overview;
+  const nodes = reports.flatMap(({ node: { id }, response, failure }): CheckedNode[] => {
+    const membership = membershipOf(id, overview);
+    if (membership === 'outside' || foreignClusterId(response, clusterId) !== '') return [];
+    // A ready node was given time to catch up.
+    const lagEntriesMax = response?.ready ? 0 : undefined;
+    const report = response && toHealthReport(response);
+    return [{ id, membership, report, failure: failure?.message ?? '', lagEntriesMax }];
   });
-  if (unlisted.length > 0) {
-    problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
-  }
-  if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
-  if (!reports.some(hasFull('store')))
-    problems.push(...findStoreProblems(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
-  const { aheadMs } = measureSkew(filterByClusterId(reports, clusterId), Date.now());
-  if (aheadMs > 0) problems.push(`${describeLead(aheadMs)}; see docs/guides/troubleshooting.md, "A clock is wrong"`);
-  const connected = reports.flatMap(({ node, response }) =>
-    members?.includes(node.id) && response?.replica?.clusterId === clusterId
-      ? [{ id: node.id, ...response.replica }]
-      : [],
-  );
-  return [...problems, ...findMissingConnections(connected)];
+  const storeUsageRatio = (newest?.storeBytes ?? 0) / config.limits.storeBytesMax;
+  const nowMs = Date.now();
+  const { aheadMs } = measureSkew(filterByClusterId(reports, clusterId), nowMs);
+  const skew = `${describeLead(aheadMs)}; see docs/guides/troubleshooting.md, "A clock is wrong"`;
+  return distinctCauses([
+    ...findHealthProblems(nodes, { hasLeader: leader !== 0, commitIndex, storeUsageRatio, nowMs }),
+    ...nodes.flatMap(({ report }) => (report === null ? [] : warningsOf(report))),
+    ...findConfigProblems(overview, config),
+    ...(newest?.memberChange
+      ? [problemOf('memberChange', `membership change in progress: ${newest.memberChange}`)]
+      : []),
+    ...(aheadMs > 0 ? [problemOf('clockSkew', skew)] : []),
+  ]);
+}
+
+function toHealthReport({ replica, ...response }: StatusBody): HealthReport {
+  return replica === null ? response : { ...response, ...replica, role: reportedRoleOf(replica) };
+}
+
+function membershipOf(id: number, { voters, members }: ClusterFacts): Membership {
+  return members === null ? 'unknown' : membershipIn(id, { voters, learners: members });
+}
+
+/** Returns an empty string unless the node belongs to a cluster other than `clusterId`. */
+function foreignClusterId(response: StatusBody | null, clusterId: string): string {
+  const own = response?.replica?.clusterId ?? '';
+  return own === clusterId ? '' : own;
+}
+
+/** Compares the operator's cluster.json with the cluster. */
+function findConfigProblems(overview: ClusterFacts, config: Config): Problem[] {
+  const { clusterId, reports, unlisted } = overview;
+  const problems = reports.flatMap(({ node: { id, host }, response }) => {
+    if (membershipOf(id, overview) === 'outside')
+      return problemOf('notAdded', `node ${id} is in cluster.json, but not a member`);
+    const foreign = foreignClusterId(response, clusterId);
+    if (foreign !== '') {
+      const text = `node ${id} belongs to a different cluster (cluster id ${foreign}) and is not participating; see docs/guides/troubleshooting.md, "Cluster id mismatch"`;
+      return problemOf('clusterIdMismatch', text);
+    }
+    // A different host means the node responded at its membership address after the configured one failed.
+    if (response === null || (findNode(config, id)?.host ?? host) === host) return [];
+    return problemOf('addressMismatch', `node ${id} is at ${host}, but cluster.json lists a different host`);
+  });
+  const text = `not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`;
+  return unlisted.length === 0 ? problems : [...problems, problemOf('nodeListConflict', text)];
 }
 
 /**
@@ -233,38 +266,25 @@ function nodeWarnings({ node, response }: NodeReport): string[] {
   ];
 }
 
-function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
-  const { nodeId: id, ready, reason, replica, certificateExpiryMs } = response;
-  if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
-    return [
-      `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see docs/guides/troubleshooting.md, "Cluster id mismatch"`,
-    ];
-  }
-  const explain = (text: string) => explainNotReady(id, newest === null ? 'unknown' : membershipIn(id, newest), text);
-  const reported =
-    replica === null ? [] : [explain(replica.healthProblem), ...replica.warnings].filter((text) => text !== '');
-  const isRecovering = replica?.lifecycle === 'recovering';
-  const appliedIndex = replica?.appliedIndex ?? null;
-  const report = {
-    id,
-    reason: ready ? '' : explain(reason),
-    reported,
-    isRecovering,
-    appliedIndex,
-    certificateExpiryMs,
-  };
-  return [...reported, ...findNodeProblems(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
-}
-
 function describeAsJson(overview: ClusterOverview, recovery: RecoveryAdvice | null): string {
-  const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade, healthProblems } = overview;
+  const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade } = overview;
+  const healthProblems = overview.healthProblems.map(({ text }) => text);
+  const healthProblemCodes = overview.healthProblems.map(({ code }) => code);
   const nodes = reports.map(({ node: { id, host, adminPort }, response, failure }) => {
     return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure.message }) };
   });
   const serves = leader !== 0;
   const acceptsWrites = serves && !refusesWrites;
   const acceptsConnections = serves && !overview.refusesConnections;
-  const state = { leader: serves ? leader : null, serves, acceptsWrites, acceptsConnections, healthProblems, upgrade };
+  const state = {
+    leader: serves ? leader : null,
+    serves,
+    acceptsWrites,
+    acceptsConnections,
+    healthProblems,
+    healthProblemCodes,
+    upgrade,
+  };
   const accessDifferences = findAccessDifferences(reports);
   return jsonText({ cluster, clusterId, ...state, accessDifferences, recovery, voters, nodes });
 }
@@ -296,7 +316,7 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
     ...describeRequestIds(newestStatus(reports)?.requestIds),
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...[...findAccessDifferences(reports), ...reports.flatMap(nodeWarnings)].map((warning) => `Warning: ${warning}.`),
-    ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
+    ...overview.healthProblems.map(({ text }) => `Health problem: ${text}`),
   ];
   // A pipe has no width, so scripts always get one row per node.
   const width = widthOf(process.stdout);
@@ -304,19 +324,20 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
   return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n${advice}`;
 }
 
-function nodeTableRow({ node, response, failure }: NodeReport, { voters, members, leader }: ClusterOverview): string[] {
-  const membership = members === null ? 'unknown' : membershipIn(node.id, { voters, learners: members });
+function nodeTableRow({ node, response, failure }: NodeReport, overview: ClusterOverview): string[] {
+  const membership = membershipOf(node.id, overview);
   const description = describeNode({
     membership,
     isReachable: response !== null,
     role: response?.replica ? reportedRoleOf(response.replica) : null,
+    reasonCode: response?.reasonCode,
   });
   // The state column already says that a member is unreachable, and why.
   const role = response === null && description.phase !== 'outside' ? '-' : description.label;
   const own = [String(node.id), hostAndPort(node.host, node.clientPort), role];
   if (response === null) return [...own, ...UNKNOWN_CELLS, '-', `unreachable: ${failure.message}`];
-  const reason = explainNotReady(node.id, membership, response.reason);
-  const state = response.ready ? 'ready' : `not ready: ${leader === 0 ? omitAdviceToAdd(reason) : reason}`;
+  const reason = wordCause(reasonOf(response), { id: node.id, membership }, overview.leader !== 0);
+  const state = response.ready ? 'ready' : `not ready: ${reason.text}`;
   const { replica, version, build = version } = response;
   if (replica === null) return [...own, ...UNKNOWN_CELLS, build, state];
   return [

@@ -1,3 +1,4 @@
+import { toSentence } from '../../base/format.ts';
 import { lacksData, membershipIn } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 
@@ -10,8 +11,16 @@ interface Disconnection {
   readonly others: readonly NodeView[];
 }
 
-/** `view` is the last view received, or null if there was none. */
-export function describeDisconnection(view: ClusterView | null): Disconnection {
+/** The error response to a request for the feed. */
+export interface FeedRefusal {
+  /** Whether the user may not read the feed. */
+  readonly isDenied: boolean;
+  readonly error: string;
+  readonly remedy: string;
+}
+
+/** `view` is the last view received, or null if there is none to show. */
+export function describeDisconnection(view: ClusterView | null, refusal: FeedRefusal | null = null): Disconnection {
   const candidates = (view?.nodes ?? []).filter(({ id, addresses }) => id !== view?.seenBy && addresses.admin !== '');
   if (view !== null && wasRemoved(view)) {
     // The members close their connections to a removed node, so being unreachable says nothing about them.
@@ -21,11 +30,11 @@ export function describeDisconnection(view: ClusterView | null): Disconnection {
   }
   const others = candidates.filter(({ reachable }) => reachable);
   const remedy = others.length > 0 ? ' You can also open this page on another node:' : '';
-  return {
-    title: `${view === null ? 'The node' : `Node ${view.seenBy}`} is not responding.`,
-    detail: `Showing the last data received while trying to reconnect.${remedy}`,
-    others,
-  };
+  const node = view === null ? 'The node' : `Node ${view.seenBy}`;
+  const retry = view === null ? 'Trying to reconnect.' : 'Showing the last data received while trying to reconnect.';
+  if (refusal === null) return { title: `${node} is not responding.`, detail: `${retry}${remedy}`, others };
+  const detail = [toSentence(refusal.error), refusal.remedy, retry].filter((text) => text !== '').join(' ');
+  return { title: `${node} refuses to show the cluster.`, detail: `${detail}${remedy}`, others };
 }
 
 /** A node without data may be missing from the members only because it has not received its own addition yet. */

@@ -39,7 +39,7 @@ export function buildHeadline(view: ClusterView): Headline {
 export const isLeaderless = (view: ClusterView): boolean =>
   findLeader(view) === null && describeWatchedNode(view) === null;
 
-/** Returns a headline about the watched node if it cannot speak for the cluster, and otherwise null. */
+/** Returns a headline about what the watched node knows if it cannot yet speak for the cluster, and otherwise null. */
 function describeWatchedNode(view: ClusterView): Headline | null {
   const own = findNode(view, view.seenBy);
   if (own === undefined) return null;
@@ -49,13 +49,18 @@ function describeWatchedNode(view: ClusterView): Headline | null {
     tone: 'degraded',
   });
   const { phase } = describeNodeInView(own, view);
+  if (own.sample?.reasonCode === 'awaitingMembers')
+    return headline('is waiting for members', 'A restored cluster serves once a majority of its members has joined.');
   if (phase === 'outside') return headline('is not a member', 'To see the cluster, open this page on a member.');
   const membership = membershipIn(own.id, view);
   if (phase === 'learning' && membership !== 'learner')
     return headline('is a learner', 'The cluster will appear here once the node has received the data.');
   const knowsMembers = membership !== 'unknown' && (membership !== 'outside' || !lacksData(own.sample?.role));
-  if (knowsMembers && !isConnecting(own.sample)) return null;
-  return headline('is starting', 'The cluster will appear here once the node has joined it.');
+  if (!knowsMembers || isConnecting(own.sample))
+    return headline('is starting', 'The cluster will appear here once the node has joined it.');
+  const pending = view.voters.filter((id) => findNode(view, id)?.pending);
+  if (pending.length === 0) return null;
+  return headline('is waiting for reports', `The state of ${nodesText(pending)} is not known yet.`);
 }
 
 function describeRejections({ nodes }: ClusterView): string {

@@ -74,29 +74,48 @@ export interface History {
   /** Oldest first. */
   readonly points: readonly HistoryPoint[];
   readonly baselines: ReadonlyMap<number, CounterBaseline>;
+  /** Restarts that no running node saw. Each lasted at most from the node's last sample before it to the first after. */
+  readonly restarts: readonly Outage[];
+  /** Whether the page had no views just before the last point, so that the point says nothing about that time. */
+  readonly isAfterGap: boolean;
 }
 
-export const EMPTY_HISTORY: History = { points: [], baselines: new Map() };
+export const EMPTY_HISTORY: History = { points: [], baselines: new Map(), restarts: [], isAfterGap: false };
 
 export function recordView(history: History, view: ClusterView): History {
   const last = history.points.at(-1);
   // Start over if the node's clock jumped backward. A small correction only delays the next point.
   if (last !== undefined && last.atMs - view.atMs > CHART_GAP_THRESHOLD_MS) return recordView(EMPTY_HISTORY, view);
   if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS)
-    return addUnreachableToLastPoint(history, last, unreachableIds(view));
+    return history.isAfterGap ? history : addUnreachableToLastPoint(history, last, unreachableIds(view));
   const current = updateBaselines(view, history.baselines);
   const gap = last !== undefined && view.atMs - last.atMs > CHART_GAP_THRESHOLD_MS ? [gapPoint(last.atMs + 1)] : [];
   const known = history.points.filter(({ atMs }) => atMs >= view.atMs - HISTORY_WINDOW_MS);
   const earlier = [...known, ...gap];
-  return { points: [...earlier, buildPoint(view, current, history.baselines, earlier)], baselines: current };
+  const isOwnRestart = hasRestarted(view, history.baselines);
+  const isAfterGap = gap.length > 0 || isOwnRestart;
+  const away = [...(isOwnRestart ? [view.seenBy] : []), ...(isAfterGap ? [] : unreachableIds(view))];
+  const restarts = [...history.restarts, ...findUnseenRestarts(view, history.baselines)];
+  return {
+    points: [...earlier, { ...buildPoint(view, current, history.baselines, earlier), away }],
+    baselines: current,
+    restarts: restarts.filter(({ toMs }) => toMs >= view.atMs - HISTORY_WINDOW_MS),
+    isAfterGap,
+  };
 }
 
 function unreachableIds(view: ClusterView): number[] {
-  // A node that was just added needs a moment to connect, which is not an outage.
-  const isNew = ({ id, sample }: NodeView) => sample === null && view.joining.includes(id);
-  return view.nodes
-    .filter((node) => describeNodeInView(node, view).phase === 'down' && !isNew(node))
-    .map(({ id }) => id);
+  return view.nodes.filter((node) => describeNodeInView(node, view).phase === 'down').map(({ id }) => id);
+}
+
+function findUnseenRestarts({ atMs, nodes }: ClusterView, baselines: History['baselines']): Outage[] {
+  const longestUptimeSeconds = Math.max(...nodes.map(({ sample }) => sample?.uptimeSeconds ?? 0));
+  return nodes.flatMap(({ id, sample, silentMs }) => {
+    const before = baselines.get(id);
+    if (before === undefined || sample === null || sample.uptimeSeconds >= before.sample.uptimeSeconds) return [];
+    const wasSeen = atMs - longestUptimeSeconds * 1000 <= before.atMs;
+    return wasSeen ? [] : [{ fromMs: before.atMs, toMs: atMs - silentMs, nodes: [id] }];
+  });
 }
 
 /** No view shows the watched node as down, because it sends none in that state. Its uptime reveals the outage. */
@@ -136,7 +155,7 @@ function buildPoint(
   current: ReadonlyMap<number, CounterBaseline>,
   before: ReadonlyMap<number, CounterBaseline>,
   points: readonly HistoryPoint[],
-): HistoryPoint {
+): Omit<HistoryPoint, 'away'> {
   const pairs = [...current].flatMap(([id, now]) => {
     const then = before.get(id);
     return then !== undefined && now.atMs > then.atMs ? [{ now, then }] : [];
@@ -162,7 +181,6 @@ function buildPoint(
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
     writeMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ writes }) => writes))),
     lagEntries: maxFollowerLag(view),
-    away: [...(hasRestarted(view, before) ? [view.seenBy] : []), ...unreachableIds(view)],
     isBackfilled: false,
     durations,
   };

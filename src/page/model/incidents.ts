@@ -104,7 +104,7 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
     const cause = known.causes.get(term);
     const isItsTransfer = (each: IncidentReport) =>
       each.kind === 'transfer' && each.node === leader && each.term === term - 1;
-    const transfer = (cause?.what ?? 'invited') === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;
+    const transfer = cause?.what === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;
     if (transfer !== undefined) reports.delete(transfer);
     incidents.push({ atMs, ...describeLeaderChange(leader, term, cause, transfer) });
   }

@@ -53,14 +53,14 @@ export function mergeLeaderships(records: LeadershipsByNode, freezes: readonly O
 
 /**
  * Returns the periods during which nodes were unreachable. Each point covers the time since the previous point.
- * `freezes` are included, because the connections of a frozen node stay open for a while.
+ * `unseen` are the outages that no view shows: a frozen node's connections stay open, and a restart may have no witness.
  */
-export function findOutages(points: readonly HistoryPoint[], freezes: readonly Outage[] = []): Outage[] {
+export function findOutages(points: readonly HistoryPoint[], unseen: readonly Outage[] = []): Outage[] {
   const disconnections = points.flatMap(({ atMs, away, recordedOutages = [] }, i) => {
     const fromMs = recordedOutages.at(-1)?.toMs ?? points[i - 1]?.atMs ?? atMs;
     return away.length === 0 ? recordedOutages : [...recordedOutages, { fromMs, toMs: atMs, nodes: away }];
   });
-  const periods = [...disconnections, ...freezes];
+  const periods = [...disconnections, ...unseen];
   const outages: Outage[] = [];
   for (const { fromMs, toMs } of splitAtBoundaries(periods)) {
     const nodes = nodesOutAt(periods, fromMs);

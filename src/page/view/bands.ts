@@ -21,18 +21,19 @@ interface TimelineStripSegment {
 }
 
 export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod): TimelineStripSegment {
-  if (leader === null) return { fromMs, toMs, kind: 'none', text: 'No leader', detail: '', totals: ['No leader'] };
+  if (leader === null) return { fromMs, toMs, kind: 'none', text: 'No leader', detail: '', totals: ['No leader for'] };
   return { fromMs, toMs, kind: 'leader', text: `Node ${leader}`, detail: `term ${term}`, totals: [] };
 }
 
-export function outageSegment({ nodes, fromMs, toMs }: Outage): TimelineStripSegment {
+/** @param restarts outages whose length is only an upper bound */
+export function outageSegment({ nodes, fromMs, toMs }: Outage, restarts: readonly Outage[]): TimelineStripSegment {
   return {
     fromMs,
     toMs,
     kind: 'away',
     text: capitalize(nodesText(nodes)),
     detail: '',
-    totals: nodes.map((id) => `Node ${id}`),
+    totals: nodes.map((id) => `Node ${id} for${restarts.some((each) => each.nodes.includes(id)) ? ' up to' : ''}`),
   };
 }
 
@@ -40,7 +41,7 @@ function summarizeOutages(segments: readonly TimelineStripSegment[]): string[] {
   const totalsMs = new Map<string, number>();
   for (const { totals, fromMs, toMs } of segments)
     for (const text of totals) totalsMs.set(text, (totalsMs.get(text) ?? 0) + toMs - fromMs);
-  return [...totalsMs].map(([text, ms]) => `${text} for ${millisecondsText(ms)} in total`);
+  return [...totalsMs].map(([text, ms]) => `${text} ${millisecondsText(ms)} in total`);
 }
 
 /**

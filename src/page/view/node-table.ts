@@ -59,7 +59,7 @@ function createRow(): Row {
 function stateOf(node: NodeView, view: ClusterView): string {
   const { phase } = describeNodeInView(node, view);
   if (phase === 'down') return 'silent';
-  return node.reachable ? (node.sample?.role ?? 'starting') : phase;
+  return node.reachable && !node.pending ? (node.sample?.role ?? 'starting') : phase;
 }
 
 function createCell(label: string): { readonly element: HTMLTableCellElement; show(cell: Cell): void } {

@@ -1,6 +1,6 @@
 import { toSentence } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
-import { describeDisconnection } from '../model/disconnection.ts';
+import { describeDisconnection, type FeedRefusal } from '../model/disconnection.ts';
 import { buildHeadline } from '../model/headline.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './elements.ts';
 
@@ -10,6 +10,7 @@ export function showSummary(view: ClusterView): void {
   const { title, detail, tone } = buildHeadline(view);
   document.title = `${title.replace(/\.$/, '')} – ${view.cluster}`;
   document.body.dataset['tone'] = tone;
+  document.body.classList.remove('without-data');
   setText(requireElement('cluster'), view.cluster);
   setText(requireElement('connection-text'), `Live from node ${view.seenBy}`);
   setText(requireElement('title'), title);
@@ -33,22 +34,23 @@ function showProblems(problems: readonly string[], changes: readonly string[]): 
   if (items.map(({ textContent }) => textContent).join('') !== list.textContent) list.replaceChildren(...items);
 }
 
-/**
- * Shows that the node that served the page is unreachable. `view` is the last view received, or null if there was none.
- */
-export function showDisconnected(view: ClusterView | null): void {
+/** Shows that the feed has ended. `view` is the last view received, or null if there is none to show. */
+export function showDisconnected(view: ClusterView | null, refusal: FeedRefusal | null): void {
+  document.body.classList.toggle('without-data', view === null);
+  setText(requireElement('cluster'), view?.cluster ?? 'raftkv');
   document.title = 'Disconnected – raftkv';
   stopPulse();
   document.body.dataset['tone'] = 'lost';
   setText(requireElement('connection-text'), 'Disconnected');
-  const { title, detail, others } = describeDisconnection(view);
+  const { title, detail, others } = describeDisconnection(view, refusal);
   setText(requireElement('title'), title);
   setText(requireElement('detail'), detail);
   const links = others.map(({ id, addresses: { admin } }) =>
     createElement('a', { href: `${location.protocol}//${admin}/` }, `Node ${id}`, createElement('small', {}, admin)),
   );
   const list = requireElement('others');
-  list.replaceChildren(...links);
+  // Each failed attempt renders again, which must not take the focus from a link.
+  if (links.map(({ textContent }) => textContent).join('') !== list.textContent) list.replaceChildren(...links);
   list.hidden = links.length === 0;
   showProblems([], []);
 }

@@ -84,7 +84,12 @@ export function createTimeline() {
     const [from, to] = [fromMs(), nowMs];
     showIncidents(incidents, from, to);
     showLeaders(leadershipsBetween(elections, from, to).map(leaderSegment), from, to);
-    showOutages(findOutages(history.points, listFreezes(reports)).map(outageSegment), from, to);
+    const downtimes = findOutages(history.points, [...listFreezes(reports), ...history.restarts]);
+    showOutages(
+      downtimes.map((outage) => outageSegment(outage, history.restarts)),
+      from,
+      to,
+    );
     showValues();
   };
   connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);

@@ -1,4 +1,5 @@
 import { millisecondsText, timeText } from '../../base/format.ts';
+import { describeNodeInView } from '../../server/feed/phase.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { isLeaderless } from '../model/headline.ts';
 import { buildMessageTrace, type FollowerRoundTrip, type MessageTrace } from '../model/message-trace.ts';
@@ -67,11 +68,13 @@ export function createTraceDiagram(): (view: ClusterView) => void {
  * Labels the lanes with each node's state at the time of the trace, because the diagram stays on screen while there is
  * no leader.
  */
-function laneNames({ leader, trips }: MessageTrace, { nodes }: ClusterView): LaneLabel[] {
-  return nodes.map(({ id, reachable }) => {
+function laneNames({ leader, trips }: MessageTrace, view: ClusterView): LaneLabel[] {
+  return view.nodes.map((node) => {
+    const { id, reachable } = node;
     if (id === leader) return { id, state: 'leader', text: 'leader' };
-    const isUnreachable = !reachable && !trips.some(({ node }) => node === id);
-    return { id, state: isUnreachable ? 'silent' : '', text: isUnreachable ? 'unreachable' : '' };
+    const { phase, label } = describeNodeInView(node, view);
+    if (reachable || trips.some((trip) => trip.node === id)) return { id, state: '', text: '' };
+    return { id, state: phase === 'down' ? 'silent' : '', text: label };
   });
 }
 

@@ -1,3 +1,4 @@
+import { causeOf, distinctCauses, firstCause } from '../../base/cause.ts';
 import { findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { NO_NODE } from '../../raft/state/types.ts';
@@ -15,8 +16,15 @@ export function describeStatus(
 ): ReplicaStatus {
   const { log, configurations } = core;
   const { voters, learners } = configurations.current;
-  const addressMismatch = describeAddressMismatch(core, initial);
-  const { skewWarnings } = clusterClock;
+  const problem = firstCause(
+    causeOf('diverged', stopReason?.kind === 'outOfService' ? stopReason.reason : ''),
+    health.problem,
+    causeOf('diverged', stateCheck.problem),
+  );
+  const warnings = distinctCauses([
+    causeOf('addressMismatch', describeAddressMismatch(core, initial)),
+    ...clusterClock.skewWarnings.map((text) => causeOf('clockSkew', text)),
+  ]);
   const peers = [...voters, ...learners].filter((id) => id !== nodeId);
   return {
     nodeId,
@@ -50,8 +58,10 @@ export function describeStatus(
     snapshotBytes: snapshots.newest?.byteLength ?? 0,
     snapshotting: snapshotter.isRunning,
     refusesWrites: core.clusterFull,
-    healthProblem: stopReason?.kind === 'outOfService' ? stopReason.reason : health.problem || stateCheck.problem,
-    warnings: addressMismatch === '' ? skewWarnings : [addressMismatch, ...skewWarnings],
+    healthProblem: problem.text,
+    healthProblemCode: problem.code,
+    warnings: warnings.map(({ text }) => text),
+    warningCodes: warnings.map(({ code }) => code),
     slowness: transfers.slowNodes.describe(nodeId),
   };
 }

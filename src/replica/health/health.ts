@@ -1,6 +1,7 @@
 // Detects conditions that need an operator, such as a lost quorum, a full disk or a configuration mismatch, and
 // describes them for the log and the status report.
 
+import { type Cause, causeOf, firstCause } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
 import { baseLevel } from '../../base/versions.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
@@ -81,18 +82,27 @@ export class HealthReporter extends Component {
     this.#foreignPeers.delete(peer);
   }
 
-  /** Why the cluster cannot serve requests or accept writes, or an empty string if it is healthy. */
-  get problem(): string {
-    const { nodeListConflict, waitingReason } = this.#bootstrap;
+  /** Why the cluster cannot serve requests or accept writes, from this node's point of view. */
+  get problem(): Cause {
+    const { nodeListConflict, waitingCause } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
-    const isolationReason =
-      nodeListConflict === ''
-        ? this.#restoreWait || foreign?.text || waitingReason
-        : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
-    const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
-    const isLeaderless = this.core.leader === NO_NODE;
-    if (problem !== '') return problem;
-    return (isLeaderless && (this.#totalLoss || this.#addressMismatch)) || this.#logDifference || this.#lowLevel;
+    return firstCause(
+      causeOf('diskFull', describeFullDisk(this.core)),
+      causeOf('nodeListConflict', nodeListConflict && `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`),
+      causeOf('awaitingMembers', this.#restoreWait),
+      causeOf('clusterIdMismatch', foreign?.text ?? ''),
+      waitingCause,
+      causeOf('quorumLost', this.#lostQuorum),
+      causeOf('addressMismatch', this.core.leader === NO_NODE ? this.#addressMismatch : ''),
+      causeOf('diverged', this.#logDifference),
+      causeOf('lowLevel', this.#lowLevel),
+    );
+  }
+
+  /** Describes why no leader can be elected any more, or is empty. */
+  get #lostQuorum(): string {
+    if (this.core.leader !== NO_NODE) return '';
+    return describeLostQuorum(this.core, this.#connectedPeers.nodesWithDataLoss()) || this.#totalLoss;
   }
 
   /** Describes a restored node that lacks its majority, with the causes and the remedy, or is empty. */
@@ -161,11 +171,7 @@ export class HealthReporter extends Component {
   /** Logs any problems that have not been logged yet. */
   logNewProblems(): void {
     const core = this.core;
-    const lost =
-      core.leader === NO_NODE
-        ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) || this.#totalLoss
-        : '';
-    this.#logOnce('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
+    this.#logOnce('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, this.#lostQuorum);
     this.#logOnce(
       'error',
       { code: 'CONFIG_INVALID', remedy: NODE_LIST_MISMATCH_REMEDY },
@@ -191,25 +197,12 @@ export class HealthReporter extends Component {
   }
 }
 
-/**
- * Describes why the cluster cannot serve requests or accept writes, from this node's point of view. Returns an empty
- * string if it is healthy.
- *
- * @param lost nodes that report having lost their data and therefore cannot vote
- * @param isolationReason why this node is not participating in a cluster, or an empty string if it is
- */
-export function describeHealthProblem(core: CoreView, lost: ReadonlySet<NodeId>, isolationReason: string): string {
-  if (core.diskFull || core.clusterFull) return describeFullDisk(core);
-  if (isolationReason !== '') return isolationReason;
-  return core.leader === NO_NODE ? describeLostQuorum(core, lost) : '';
-}
-
 /** Describes a full disk and whether writes are rejected. A full disk on a minority of nodes does not block writes. */
-function describeFullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
+export function describeFullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
   const ownDisk = diskFull ? `the disk of node ${id} is full: its log cannot grow until space is freed` : '';
   const refusal = 'no quorum of nodes has free disk space: writes are refused, reads are served';
   if (clusterFull) return ownDisk === '' ? refusal : `${ownDisk}; ${refusal}`;
-  return leader === NO_NODE ? ownDisk : `${ownDisk}; the cluster accepts writes`;
+  return leader === NO_NODE || !diskFull ? ownDisk : `${ownDisk}; the cluster accepts writes`;
 }
 
 /** Names the nodes that lost data if the remaining voters cannot form a quorum. Otherwise returns an empty string. */

@@ -1,9 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
+import { type Cause, causeOf, NO_CAUSE } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type ClusterId, type Configuration, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { describeMissingPeers } from '../../transport/connection-problems.ts';
+import { describeMissingPeers, isRefusedAsUnknown } from '../../transport/connection-problems.ts';
 import type { InitialMember, ReplicaContext } from '../context.ts';
 import { newClusterId } from './new-ids.ts';
 import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
@@ -182,20 +183,29 @@ export class Bootstrap {
   }
 
   /** Describes what this uninitialized node is waiting for. Empty once the node is initialized. */
-  get waitingReason(): string {
+  get waitingCause(): Cause {
     const { id: self, eligibility } = this.#core;
     const { clusterIds, lifecycles } = this.#connectedPeers;
-    if (eligibility.lifecycle !== 'uninitialized') return '';
+    if (eligibility.lifecycle !== 'uninitialized') return NO_CAUSE;
     if (this.#initialMembers === null)
-      return `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`;
+      return causeOf('notAdded', `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`);
     const missing = this.#initialMembers
       .filter(({ id }) => id !== self && !clusterIds.has(id))
       .map(({ id }) => ({ id, ...this.#context.transport.problemOf(id) }));
-    if (missing.length > 0)
-      return `a new cluster is bootstrapped once all its initial members are connected; ${describeMissingPeers(missing)}`;
-    const members = [...lifecycles].filter(([, { lifecycle }]) => lifecycle !== 'uninitialized').map(([id]) => id);
-    if (members.length === 0) return 'the initial members of this new cluster are about to bootstrap it';
-    return `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
+    const absent = missing.length === 0 ? '' : `; ${describeMissingPeers(missing)}`;
+    const members = [...clusterIds]
+      .filter(
+        ([id, cluster]) => cluster !== NO_CLUSTER || (lifecycles.get(id) ?? eligibility).lifecycle !== 'uninitialized',
+      )
+      .map(([id]) => id);
+    if (members.length > 0) {
+      const belong = `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
+      return causeOf('awaitingLeader', `${belong}: this node waits for its leader${absent}`);
+    }
+    if (missing.length === 0)
+      return causeOf('bootstrapping', 'the initial members of this new cluster are about to bootstrap it');
+    const code = missing.some(isRefusedAsUnknown) ? 'unknownToPeers' : 'bootstrapping';
+    return causeOf(code, `a new cluster is bootstrapped once all its initial members are connected${absent}`);
   }
 
   #isInCluster(): boolean {

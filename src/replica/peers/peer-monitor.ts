@@ -1,6 +1,7 @@
 // Exchanges status samples between peers, so that the live page on one node can show the whole cluster.
 
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
+import type { ConnectionProblem } from '../../transport/types.ts';
 import { Component } from '../component.ts';
 import { SAMPLE_BYTES_MAX, type SampleReply, type SampleRequest } from './messages.ts';
 import { sendMessage } from './wire.ts';
@@ -41,9 +42,8 @@ export class PeerMonitor extends Component {
     return this.context.transport.isUp(peer);
   }
 
-  /** Returns why `peer` is not connected, or an empty string if no reason is known. */
-  problemOf(peer: NodeId): string {
-    return this.context.transport.problemOf(peer).problem;
+  problemOf(peer: NodeId): ConnectionProblem {
+    return this.context.transport.problemOf(peer);
   }
 
   /**

@@ -138,6 +138,7 @@ export interface StatusBody extends NodeIdentity {
   readonly ready: boolean;
   /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
+  readonly reasonCode?: string | undefined;
   /** When this node's certificate chain expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   /**
@@ -339,9 +340,10 @@ async function buildStatusBody(options: AdminPortOptions, caller: Caller): Promi
     permissions: fingerprints?.permissions ?? null,
     passwords: (caller.isAdmin ? await fingerprints?.passwords(identity.cluster) : null) ?? null,
   };
-  const { uptimeSeconds, ready, reason, certificateExpiryMs, status } = read();
+  const { uptimeSeconds, ready, reason, reasonCode = '', certificateExpiryMs, status } = read();
   const warnings = options.getWarnings?.();
-  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, ...warnings, replica: status };
+  const readiness = { ready, reason, reasonCode };
+  return { ...identity, uptimeSeconds, ...readiness, certificateExpiryMs, access, ...warnings, replica: status };
 }
 
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
@@ -389,10 +391,12 @@ function getAndHead(permission: Endpoint['permission'], handle: Handler): Route 
 function createReadinessHandler(readiness: ReadinessWatch, access: ClusterAccess | undefined): Handler {
   return (request, response) => {
     const sendReadiness = (ofReplica: Readiness) => {
-      const { ready, reason } = access?.refusesData ? { ready: false, reason: access.warning } : ofReplica;
+      const { ready, ...cause }: Readiness = access?.refusesData
+        ? { ready: false, reason: access.warning, reasonCode: 'accessDiffers' }
+        : ofReplica;
       request.socket.off('end', respondNow);
       if (response.headersSent) return;
-      sendResponse(response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
+      sendResponse(response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, ...cause } });
     };
     // If the client half-closes after its request, as `nc -N` does, the server closes its side too, so there is no time
     // to wait for a quorum. Respond immediately from local state instead.

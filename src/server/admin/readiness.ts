@@ -1,7 +1,8 @@
+import { type Cause, describeNotAdded } from '../../base/cause.ts';
 import type { Clock } from '../../base/clock.ts';
 import { baseLevel } from '../../base/versions.ts';
 import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/replica.ts';
-import { describeMissingPeers } from '../../transport/connection-problems.ts';
+import { describeMissingPeers, isRefusedAsUnknown } from '../../transport/connection-problems.ts';
 
 /** Decides whether this node is ready to serve requests, for `/readyz` and `/status`, and explains why if it is not. */
 
@@ -9,6 +10,8 @@ import { describeMissingPeers } from '../../transport/connection-problems.ts';
 export interface Readiness {
   readonly ready: boolean;
   readonly reason: string;
+  /** Absent if the node is ready. */
+  readonly reasonCode?: Cause['code'];
 }
 
 export interface ReadinessWatch {
@@ -25,7 +28,7 @@ const LEVEL_POLL_MS = 50;
 
 const READY: Readiness = { ready: true, reason: '' };
 /** Reported once a committed membership change removes this node. */
-const NOT_READY_BEING_REMOVED = notReady('this node is being removed from the cluster');
+const NOT_READY_BEING_REMOVED = notReady('leaving', 'this node is being removed from the cluster');
 const MB = 1_000_000;
 
 /**
@@ -33,11 +36,11 @@ const MB = 1_000_000;
  * read so far.
  */
 export function recoveryReadiness(readBytes: () => number): ReadinessWatch {
-  const current = () => notReady(`recovering the log: it has read ${(readBytes() / MB).toFixed(1)} MB`);
+  const current = () => notReady('loadingLog', `recovering the log: it has read ${(readBytes() / MB).toFixed(1)} MB`);
   return { current, confirm: async () => current() };
 }
 
-export const STOPPING_READINESS = fixedReadiness(notReady('stopping'));
+export const STOPPING_READINESS = fixedReadiness(notReady('stopping', 'stopping'));
 
 /**
  * Wraps `watch` to report not ready while `isLeaving` is true, that is, once a committed membership change removes this
@@ -83,7 +86,7 @@ export function watchReadiness(
   const current = (): Readiness => {
     const status = replica.status();
     if (hasServed && status.leader !== 0 && status.catchingUp === '' && !isWaitingForBaseLevel(status)) return READY;
-    return notReady(notReadyReason(status));
+    return findReason(status);
   };
   /**
    * Resolves with whether a linearizable read succeeds within `QUORUM_CONFIRM_TIMEOUT_MS`. Elapsed time is checked too,
@@ -106,7 +109,7 @@ export function watchReadiness(
       if (!before.ready) return before;
       const isConfirmed = await confirmWithRead();
       const after = current();
-      return isConfirmed || !after.ready ? after : notReady(describeCatchUp(replica.status()));
+      return isConfirmed || !after.ready ? after : describeCatchUp(replica.status());
     },
   };
 }
@@ -116,25 +119,25 @@ function isWaitingForBaseLevel({ level, refusesWrites }: ReplicaStatus): boolean
   return level < baseLevel() && !refusesWrites;
 }
 
-function notReadyReason(status: ReplicaStatus): string {
-  const { healthProblem, catchingUp, leader, nodeId, peersMissing } = status;
+function findReason(status: ReplicaStatus): Readiness {
+  const { healthProblem, healthProblemCode, catchingUp, leader, nodeId, peersMissing } = status;
   // Prefer the replica's own diagnosis to the guesses below.
-  if (healthProblem !== '') return healthProblem;
+  if (healthProblem !== '') return notReady(healthProblemCode, healthProblem);
   // Report catch-up first: a new node only learns that it is a member from its snapshot, and a snapshot transfer that
   // saturates the network delays heartbeats, so the leader may appear to be missing.
   if (catchingUp !== '' && peersMissing.length === 0) return describeCatchUp(status);
-  if (isWaitingToBeAdded(status))
-    return `this node is not a member of the cluster; to add it: raftkv member add ${nodeId}`;
   if (leader !== 0) return describeCatchUp(status);
-  return peersMissing.length === 0 ? 'no leader' : `no leader; ${describeMissingPeers(peersMissing)}`;
+  if (isWaitingToBeAdded(status)) return notReady('notAdded', describeNotAdded('this node', nodeId, true));
+  const code = peersMissing.some(isRefusedAsUnknown) ? 'unknownToPeers' : 'noLeader';
+  return notReady(code, peersMissing.length === 0 ? 'no leader' : `no leader; ${describeMissingPeers(peersMissing)}`);
 }
 
-function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }: ReplicaStatus): string {
+function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }: ReplicaStatus): Readiness {
   const lastKnownIndex = Math.max(commitIndex, lastLogIndex);
   const parts = catchingUp === '' ? [] : [catchingUp];
   if (appliedIndex < lastKnownIndex) parts.push(`it has applied ${appliedIndex} of ${lastKnownIndex} log entries`);
   if (parts.length === 0) parts.push('no majority has confirmed yet that it has all committed entries');
-  return `catching up: ${parts.join('; ')}`;
+  return notReady('catchingUp', `catching up: ${parts.join('; ')}`);
 }
 
 /** Whether this is a new node that has not been added yet. One that knows no voters may be a member that lost data. */
@@ -142,8 +145,8 @@ function isWaitingToBeAdded({ lifecycle, nodeId, voters, learners }: ReplicaStat
   return lifecycle === 'recovering' && voters.length > 0 && !voters.includes(nodeId) && !learners.includes(nodeId);
 }
 
-function notReady(reason: string): Readiness {
-  return { ready: false, reason };
+function notReady(reasonCode: Cause['code'], reason: string): Readiness {
+  return { ready: false, reason, reasonCode };
 }
 
 /** Returns a watch that always reports the given readiness. */

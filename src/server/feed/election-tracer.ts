@@ -12,7 +12,7 @@ export interface TracedElection {
   readonly term: number;
   /** The winner; null while the election is in progress. */
   readonly leader: NodeId | null;
-  /** The number of voters. */
+  /** The number of nodes that could vote. During a membership change, these are the old and the new voters. */
   readonly voters: number;
   /** In chronological order. */
   readonly steps: ElectionStep[];
@@ -96,6 +96,7 @@ interface ElectionTrace {
   readonly steps: ElectionStep[];
   /** The index of this node's first entry as leader; 0 if it is not the leader. */
   firstIndex: number;
+  voters: number;
 }
 
 /**
@@ -130,9 +131,9 @@ export class ElectionTracer {
     ];
   }
 
-  #toTracedElection({ atMs, steps }: ElectionTrace): TracedElection {
-    const { term, leader, configurations } = this.#core;
-    return { atMs, term, leader, voters: configurations.current.voters.length, steps };
+  #toTracedElection({ atMs, voters, steps }: ElectionTrace): TracedElection {
+    const { term, leader } = this.#core;
+    return { atMs, term, leader, voters, steps };
   }
 
   beforeStep(): void {
@@ -151,7 +152,7 @@ export class ElectionTracer {
     const silentMs = cause === 'lastHeard' ? (this.#core.now - this.#timerStartedAtBefore) * this.#tickMs : 0;
     const startMs = this.#clock.monotonicMs() - silentMs;
     const atMs = this.#clock.wallMs() - silentMs;
-    this.#currentTrace = { startMs, atMs, termBefore: this.#termBeforeStep, steps: [], firstIndex: 0 };
+    this.#currentTrace = { startMs, atMs, termBefore: this.#termBeforeStep, steps: [], firstIndex: 0, voters: 0 };
     if (cause !== null)
       this.#currentTrace.steps.push({
         what: cause,
@@ -172,7 +173,10 @@ export class ElectionTracer {
   }
 
   #recordStep(trace: ElectionTrace, input: Input, effects: Effects): void {
-    const { id, role, term, leader, leading, log } = this.#core;
+    const { id, role, term, leader, leading, log, configurations } = this.#core;
+    const { voters, votersOutgoing } = configurations.current;
+    // The winner may finish a membership change before its trace ends.
+    if (trace.firstIndex === 0) trace.voters = new Set([...voters, ...votersOutgoing]).size;
     if (input.kind === 'receive') this.#addStepsForReceived(trace, input.message);
     const preVote = effects.sendNow.find(({ kind }) => kind === 'preVote');
     if (preVote !== undefined) this.#addStep(trace, 'asked', id, preVote.term);

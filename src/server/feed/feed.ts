@@ -1,7 +1,8 @@
 import type { Clock } from '../../base/clock.ts';
 import { isMember, members } from '../../raft/state/configuration.ts';
-import type { Configuration, NodeId } from '../../raft/state/types.ts';
+import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
+import { NO_PROBLEM } from '../../transport/types.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import { MetricsHistoryRecorder } from './metrics-history.ts';
 import type { NodeMetricsReading } from './reading.ts';
@@ -77,6 +78,8 @@ export class ClusterFeed implements SampleHandler {
   #elections: NodeSample['elections'] = [];
   /** Members that have been voters at any time since this node started. */
   readonly #knownVoters = new Set<NodeId>();
+  /** When this node first knew each member, which is at its own start for most. */
+  #memberSinceMs = new Map<NodeId, number>();
   readonly #historyRecorder = new MetricsHistoryRecorder();
   #cancelHistoryTimer: () => void = () => {};
   #cancelFlushTimer: () => void = () => {};
@@ -162,7 +165,7 @@ export class ClusterFeed implements SampleHandler {
   }
 
   onClusterChange(leader: NodeId, term: number): void {
-    if (this.#monitor !== null) this.#recordVoters(this.#monitor.configuration);
+    this.#recordMembers();
     const last = this.#elections.at(-1);
     const knownLeader = leader === 0 ? null : leader;
     if (knownLeader !== (last?.leader ?? null) || (knownLeader !== null && term !== last?.term)) {
@@ -176,7 +179,11 @@ export class ClusterFeed implements SampleHandler {
   }
 
   /** A node that loses its data disconnects first and is demoted shortly afterward, so it is still a voter here. */
-  #recordVoters(configuration: Configuration): void {
+  #recordMembers(): void {
+    if (this.#monitor === null) return;
+    const { configuration } = this.#monitor;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#memberSinceMs = new Map(members(configuration).map((id) => [id, this.#memberSinceMs.get(id) ?? nowMs]));
     const { voters, votersOutgoing } = configuration;
     // A node that is only being promoted has not been a voter yet.
     for (const id of votersOutgoing.length > 0 ? votersOutgoing : voters) this.#knownVoters.add(id);
@@ -228,11 +235,12 @@ export class ClusterFeed implements SampleHandler {
   #buildView(): ClusterView {
     const { cluster, nodeId, clock, listedNodes, http, read } = this.#options;
     const reading = read();
+    this.#recordMembers();
     const view = buildClusterView({
       ...{ cluster, nodeId, listedNodes },
       atMs: clock.wallMs(),
       own: this.#buildOwnSample(reading),
-      ownReason: reading.reason,
+      readiness: { reason: reading.reason, reasonCode: reading.reasonCode },
       configuration: this.#monitor?.configuration ?? null,
       hadVote: (id) => this.#knownVoters.has(id),
       peerOf: (id) => this.#peerState(id),
@@ -249,11 +257,13 @@ export class ClusterFeed implements SampleHandler {
 
   #peerState(id: NodeId): PeerState {
     const received = this.#peerSamples.get(id);
+    const nowMs = this.#options.clock.monotonicMs();
     return {
       isLinked: this.#monitor?.isConnected(id) ?? false,
-      silentMs: Math.round(this.#options.clock.monotonicMs() - (received?.atMs ?? this.#watchedSinceMs)),
+      silentMs: Math.round(nowMs - (received?.atMs ?? this.#watchedSinceMs)),
       sample: received?.sample ?? null,
-      problem: this.#monitor?.problemOf(id) ?? '',
+      memberMs: nowMs - (this.#memberSinceMs.get(id) ?? Number.NEGATIVE_INFINITY),
+      ...(this.#monitor?.problemOf(id) ?? NO_PROBLEM),
     };
   }
 }

@@ -65,7 +65,7 @@ export class MetricsHistoryRecorder {
       this.#points.splice(0, this.#points.length - HISTORY_POINTS_MAX);
     }
     this.#disconnectedInStep.clear();
-    const missing = (sample?.peersMissing ?? []).map(({ id }) => id);
+    const missing = sample === null ? [] : this.#unreachablePeers(sample);
     this.#endOutages((id) => !missing.includes(id), nowMs);
     // Skip this on the first step, because a node that has just started has no peer connections yet.
     if (this.#stepStartSample !== null) for (const id of missing) this.#markDisconnected(id, this.#stepStartMs);
@@ -85,8 +85,14 @@ export class MetricsHistoryRecorder {
     };
   }
 
-  #reportOutages({ peersMissing = [] }: SampleCounters, nowMs: number): MetricsHistoryReport['outages'] {
-    const ongoing = peersMissing.map(({ id }) => ({
+  /** A peer that has never been connected may be about to, until an attempt fails. */
+  #unreachablePeers({ peersMissing = [] }: SampleCounters): NodeId[] {
+    const wasConnected = (id: NodeId) => this.#connectedPeers.has(id) || this.#disconnectedSinceMs.has(id);
+    return peersMissing.filter(({ id, problem }) => problem !== '' || wasConnected(id)).map(({ id }) => id);
+  }
+
+  #reportOutages(sample: SampleCounters, nowMs: number): MetricsHistoryReport['outages'] {
+    const ongoing = this.#unreachablePeers(sample).map((id) => ({
       id,
       fromMs: this.#disconnectedSinceMs.get(id) ?? this.#stepStartMs,
       toMs: nowMs,
@@ -114,9 +120,7 @@ export class MetricsHistoryRecorder {
       readDurations: durations('reads'),
       writeDurations: durations('writes'),
       lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(lagEntriesIfReachable)) : null,
-      away: [...new Set([...this.#disconnectedInStep, ...(last.peersMissing ?? []).map(({ id }) => id)])].sort(
-        (a, b) => a - b,
-      ),
+      away: [...new Set([...this.#disconnectedInStep, ...this.#unreachablePeers(last)])].sort((a, b) => a - b),
       items: last.items,
       storeBytes: last.storeBytes,
     };

@@ -1,3 +1,4 @@
+import type { CauseCode } from '../../base/cause.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
 
@@ -10,7 +11,7 @@ import type { ClusterView, NodeSample, NodeView } from './types.ts';
 /** `outside` is a node that was not added yet, or was removed. `unknown` means that the observer cannot tell. */
 export type Membership = 'voter' | 'learner' | 'outside' | 'unknown';
 
-type Phase = 'starting' | 'outside' | 'joining' | 'learning' | 'voting' | 'repairing' | 'down' | 'unknown';
+type Phase = 'starting' | 'outside' | 'joining' | 'learning' | 'voting' | 'repairing' | 'down' | 'pending' | 'unknown';
 type Role = NodeSample['role'];
 
 export interface NodeDescription {
@@ -24,13 +25,14 @@ interface Observation {
   readonly isReachable: boolean;
   /** Null until the node has read its log. */
   readonly role: Role | null;
+  readonly reasonCode: string | undefined;
 }
 
-export function describeNode({ membership, isReachable, role }: Observation): NodeDescription {
+export function describeNode({ membership, isReachable, role, reasonCode }: Observation): NodeDescription {
   if (membership === 'outside') return { phase: 'outside', label: 'not a member' };
   if (!isReachable && membership === 'unknown') return { phase: 'unknown', label: 'not connected' };
   if (!isReachable) return { phase: 'down', label: 'unreachable' };
-  if (role === null) return { phase: 'starting', label: 'starting' };
+  if (role === null || reasonCode === 'awaitingMembers') return { phase: 'starting', label: 'starting' };
   if (role === 'learner' || (membership === 'learner' && lacksData(role)))
     return { phase: 'learning', label: 'learner' };
   if (role === 'uninitialized') return { phase: 'joining', label: 'waiting to join' };
@@ -40,15 +42,18 @@ export function describeNode({ membership, isReachable, role }: Observation): No
 
 export function describeNodeInView(node: NodeView, view: ViewOfMembers): NodeDescription {
   const membership = membershipInView(node.id, view);
-  const role = membership === 'unknown' && mayBeNew(node, view) ? 'uninitialized' : node.sample?.role;
-  return describeNode({ membership, isReachable: node.reachable, role: role ?? null });
+  if (node.pending && membership !== 'outside') return { phase: 'pending', label: 'not known yet' };
+  const { role = null, reasonCode } = node.sample ?? {};
+  // Without the members, a node that was just added looks like one that lost its disk.
+  const mayBeNew = membership === 'unknown' && role === 'recovering' && reasonCode !== 'quorumLost';
+  return describeNode({ membership, isReachable: node.reachable, role: mayBeNew ? 'uninitialized' : role, reasonCode });
 }
 
-/** Until a peer lists it as a member, a node that was just added cannot tell that from having lost its disk. */
-function mayBeNew({ id, sample }: NodeView, { seenBy, nodes }: ViewOfMembers): boolean {
-  const isPeerRecovering = nodes.some((peer) => peer.id !== id && peer.reachable && peer.sample?.role === 'recovering');
-  return id === seenBy && sample?.role === 'recovering' && !isPeerRecovering;
-}
+/** The causes with which a node reports that it is not a member, or that its peers refuse it as such. */
+export const NO_MEMBERSHIP_CODES: readonly CauseCode[] = ['notAdded', 'unknownToPeers'];
+
+export const hasCode = (codes: readonly CauseCode[], code: string | undefined): boolean =>
+  codes.some((each) => each === code);
 
 /** Whether a node is new or has lost its data, so that it may not know the current members. */
 export const lacksData = (role: Role | undefined): boolean => role === 'uninitialized' || role === 'recovering';
@@ -95,15 +100,17 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
   }
   // The members do not connect to a node that is not one of them, so it knows nothing of their state.
   if (id === seenBy && ownMembership === 'outside') return 'outside';
-  return node?.reachable && reportsNoMembership(node.sample?.reason ?? '') ? 'outside' : 'unknown';
+  const sample = node?.reachable ? node.sample : null;
+  if (sample?.leader && lacksData(sample.role)) return 'learner';
+  return hasCode(NO_MEMBERSHIP_CODES, sample?.reasonCode) ? 'outside' : 'unknown';
 }
 
 function listsAsMember({ role, peersConnected, peersMissing = [] }: NodeSample, id: number): boolean {
   return !lacksData(role) && (peersConnected.includes(id) || peersMissing.some((peer) => peer.id === id));
 }
 
-/** How long a node may take after its start to connect to its peers and find the leader. */
-const CONNECTING_SECONDS_MAX = 5;
+/** How long a node may take after its start or its addition to connect to its peers and find the leader. */
+export const CONNECTING_SECONDS_MAX = 5;
 
 /** Whether a node has only just started, so that a missing connection says nothing about the peer. */
 export function isConnecting(sample: NodeSample | null): boolean {
@@ -112,21 +119,3 @@ export function isConnecting(sample: NodeSample | null): boolean {
 
 const hasNeverHadLeader = ({ elections, uptimeSeconds }: NodeSample): boolean =>
   elections.length === 0 && uptimeSeconds < CONNECTING_SECONDS_MAX;
-
-/** Whether a node's reason for not being ready is that it is not a member, or that its peers refuse it as such. */
-const reportsNoMembership = (reason: string): boolean =>
-  reason.includes('this node is not a member of') || isRefusedAsUnknown(reason);
-
-export const isRefusedAsUnknown = (problem: string): boolean => problem.includes('refused by a peer (unknownPeer)');
-
-export const adviseAdding = (id: number): string => `to add it: raftkv member add ${id}`;
-
-/** Removes the advice to add a node, which cannot be followed without a majority. */
-export const omitAdviceToAdd = (text: string): string => text.replace(/; to add it: raftkv member add \d+/, '');
-
-/** Returns why a node is not ready, corrected by what the cluster knows about its membership. */
-export function explainNotReady(id: number, membership: Membership, reason: string): string {
-  if (membership === 'unknown' || !reportsNoMembership(reason)) return reason;
-  if (membership === 'outside') return `this node is not a member of the cluster; ${adviseAdding(id)}`;
-  return reason.includes(adviseAdding(id)) ? `node ${id} is waiting for the data` : reason;
-}

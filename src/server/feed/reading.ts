@@ -1,3 +1,4 @@
+import { type Cause, distinctCauses } from '../../base/cause.ts';
 import { certificateExpiryMs } from '../../base/certificate-expiry.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
@@ -30,6 +31,7 @@ export interface NodeMetricsReading {
   readonly ready: boolean;
   /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
+  readonly reasonCode?: Cause['code'];
   readonly storeBytesMax: number;
   /** Null while the node is recovering its log, like the other fields that come from its components. */
   readonly status: NodeStatus | null;
@@ -74,10 +76,10 @@ export interface MeasuredComponents {
 /** The inputs to a reading that do not come from the node's components. */
 export interface ReadingSources extends Pick<NodeMetricsReading, 'version' | 'build' | 'storeBytesMax'> {
   readonly clock: Clock;
-  readonly readiness: () => Pick<NodeMetricsReading, 'ready' | 'reason'>;
+  readonly readiness: () => Pick<NodeMetricsReading, 'ready' | 'reason' | 'reasonCode'>;
   readonly diskSpace: () => Promise<DiskSpace>;
   readonly capacityProblems?: () => readonly CapacityProblem[];
-  readonly warnings?: () => readonly string[];
+  readonly warnings?: () => readonly Cause[];
 }
 
 export function createMetricsReader(
@@ -125,8 +127,9 @@ export function createMetricsReader(
 function extendStatus(
   status: ReplicaStatus,
   problems: readonly CapacityProblem[],
-  warnings: readonly string[],
+  causes: readonly Cause[],
 ): NodeStatus {
+  const warnings = distinctCauses(causes);
   const full = problems.map(({ resource }) => resource);
   const messages = [status.healthProblem, ...problems.map(({ message }) => message)];
   return {
@@ -135,6 +138,8 @@ function extendStatus(
     replicaProblem: status.healthProblem,
     refusesWrites: status.refusesWrites || full.includes('store'),
     healthProblem: messages.filter((message) => message !== '').join('; '),
-    warnings: [...status.warnings, ...warnings],
+    healthProblemCode: status.healthProblemCode || (full.length > 0 ? 'full' : ''),
+    warnings: [...status.warnings, ...warnings.map(({ text }) => text)],
+    warningCodes: [...status.warningCodes, ...warnings.map(({ code }) => code)],
   };
 }

@@ -18,6 +18,9 @@ export function buildSample(reading: NodeMetricsReading, observed: TracedFields)
   return {
     ...{ version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs },
     ...describeReplica(status),
+    reasonCode: reading.reasonCode ?? '',
+    healthProblemCode: status.healthProblemCode,
+    warningCodes: [...status.warningCodes],
     slowness: status.slowness,
     full: status.full && [...status.full],
     requestIds: status.requestIds,

@@ -75,12 +75,16 @@ export const nodeSampleSchema = z.object({
   ready: z.boolean(),
   /** Why the node is not ready; empty if it is ready. */
   reason: textSchema,
+  /** A `CauseCode`, like the other codes. They are not validated, because a later version may add some. */
+  reasonCode: z.optional(textSchema),
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: textSchema,
+  healthProblemCode: z.optional(textSchema),
   /** What is full, so that the node rejects requests: a `Resource`. */
   full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
+  warningCodes: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** See `ReplicaStatus`. */
   slowness: z.optional(textSchema),
   /**
@@ -108,7 +112,12 @@ export const nodeSampleSchema = z.object({
   peersConnected: nodes,
   /** Members that this node is not connected to, with the reason. */
   peersMissing: z.optional(
-    boundedObjectArray(2 * MEMBERS_MAX, { id: nodeIdSchema, refused: z.boolean(), problem: textSchema }),
+    boundedObjectArray(2 * MEMBERS_MAX, {
+      id: nodeIdSchema,
+      refused: z.boolean(),
+      problem: textSchema,
+      refusal: z.optional(textSchema),
+    }),
   ),
   /** When the node's certificate chain expires; null without TLS. */
   certificateExpiryMs: z.nullable(nonNegativeSchema),
@@ -266,6 +275,8 @@ export interface NodeView {
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };
   /** Whether the node is connected to the watched node and has responded recently. */
   readonly reachable: boolean;
+  /** Whether the node's state is not known yet: it has not reported, but nothing has failed either. */
+  readonly pending?: boolean;
   /** Time since the node's last sample, or since watching started if it has sent none. */
   readonly silentMs: number;
   /** The node's latest sample; null if it has sent none since watching started. */
@@ -296,6 +307,9 @@ export interface ClusterView {
   /** The health problems of all nodes, without duplicates. */
   readonly healthProblems: readonly string[];
   readonly warnings: readonly string[];
+  /** The code of each of `healthProblems` and of `warnings`; empty for a sentence that came without one. */
+  readonly healthProblemCodes?: readonly string[];
+  readonly warningCodes?: readonly string[];
   /** All members, plus the nodes listed in the configuration file, sorted by id. */
   readonly nodes: readonly NodeView[];
 }

@@ -1,19 +1,19 @@
 import { hostAndPort } from '../../base/addresses.ts';
+import { describeNotAdded, distinctCauses } from '../../base/cause.ts';
 import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import type { Configuration, NodeAddress, NodeId } from '../../raft/state/types.ts';
 import { describePendingMemberChange } from '../../replica/health/health.ts';
+import { isRefusedAsUnknown } from '../../transport/connection-problems.ts';
+import type { ConnectionProblem } from '../../transport/types.ts';
 import {
-  adviseAdding,
+  CONNECTING_SECONDS_MAX,
   describeNodeInView,
-  explainNotReady,
-  isRefusedAsUnknown,
   lacksData,
   type Membership,
   membershipInView,
   type NodeDescription,
-  omitAdviceToAdd,
 } from './phase.ts';
-import { findMissingConnections, findNodeProblems, findStoreProblems } from './problems.ts';
+import { type CheckedNode, findHealthProblems, type HealthReport, problemOf, warningsOf } from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
 import { describeUpgrade } from './upgrade.ts';
 
@@ -21,12 +21,6 @@ import { describeUpgrade } from './upgrade.ts';
 
 /** A connected node that has not responded for this long has missed two sample requests and counts as unreachable. */
 const UNREACHABLE_AFTER_MS = 1500;
-
-/**
- * A node reconnects to its peers when it joins a cluster. A wiped node that is disconnected for less than this still
- * counts as healing.
- */
-const RECONNECT_GRACE_MS = 1000;
 
 /** Everything the watched node knows, from which a view is built. */
 export interface ViewInputs {
@@ -36,7 +30,7 @@ export interface ViewInputs {
   /** This node's own sample; null while it is recovering its log. */
   readonly own: NodeSample | null;
   /** Why this node is not ready; empty if it is ready. */
-  readonly ownReason: string;
+  readonly readiness: Pick<HealthReport, 'reason' | 'reasonCode'>;
   /** The cluster membership as known to this node; null while it is recovering its log. */
   readonly configuration: Configuration | null;
   /** The nodes listed in the configuration file. */
@@ -48,12 +42,12 @@ export interface ViewInputs {
 
 export type ListedNode = NodeAddress & { readonly id: NodeId };
 
-export interface PeerState {
+export interface PeerState extends ConnectionProblem {
   readonly isLinked: boolean;
   readonly silentMs: number;
   readonly sample: NodeSample | null;
-  /** Why the last attempt to connect to the peer failed; may be empty. */
-  readonly problem: string;
+  /** For how long this node has known the peer as a member; infinite if it is not one. */
+  readonly memberMs: number;
 }
 
 /** Returns the ids of all members and of the nodes in the configuration file, in ascending order. */
@@ -80,16 +74,6 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   }));
   const inside = described.filter(({ phase }) => phase !== 'outside' && phase !== 'unknown');
   const healing = findHealingNodes(inside, inputs);
-  // The membership change already explains why a healing node or a new learner is not ready.
-  const isExplained = ({ id, phase, sample }: DescribedNode) =>
-    healing.includes(id) || (phase === 'learning' && lacksData(sample?.role) && Boolean(own?.leader));
-  const healthChecked = described.filter((node) =>
-    inside.includes(node) ? !isExplained(node) : isMissedPeer(node, inputs),
-  );
-  const problems = [
-    ...collectHealthProblems(healthChecked, inputs),
-    ...inside.filter(isExplained).flatMap((node) => collectProblemsWhileCatchingUp(node, atMs)),
-  ];
   const leaving = [...votersOutgoing, ...removed];
   const waiting = described.filter(({ id, phase }) => phase === 'outside' && !leaving.includes(id));
   const isOutside = described.some(({ id, phase }) => id === nodeId && phase === 'outside');
@@ -97,8 +81,23 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   const canAdvise = ({ id }: NodeView) => (lacksData(own?.role) ? id === nodeId : !isOutside);
   const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample ? [sample] : []));
   const isLeaderless = samples.some(({ role }) => !lacksData(role)) && samples.every(({ leader }) => leader === null);
-  const describeWaiting = ({ id }: NodeView) =>
-    `node ${id} is not a member of the cluster${isLeaderless ? '' : `; ${adviseAdding(id)}`}`;
+  const checked = described.filter((node) => (inside.includes(node) ? !node.pending : isMissedPeer(node, inputs)));
+  const problems = findHealthProblems(
+    checked.map((node) => toCheckedNode(node, healing.includes(node.id), inputs)),
+    {
+      hasLeader: samples.some(({ leader }) => leader !== null),
+      seenBy: nodeId,
+      commitIndex: Math.max(0, ...samples.map(({ commitIndex }) => commitIndex)),
+      storeUsageRatio: own === null ? 0 : own.storeBytes / own.storeBytesMax,
+      nowMs: atMs,
+    },
+  );
+  const warnings = distinctCauses([
+    ...inside.flatMap(({ sample }) => (sample === null ? [] : warningsOf(sample))),
+    ...waiting
+      .filter(canAdvise)
+      .map(({ id }) => problemOf('notAdded', describeNotAdded(`node ${id}`, id, !isLeaderless))),
+  ]);
   return {
     cluster,
     clusterId: configuration?.clusterId ?? '',
@@ -113,20 +112,28 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     upgrade: describeUpgrade(
       nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
     ),
-    healthProblems: distinctNonEmpty(problems.map(omitAdviceToAdd)),
-    warnings: distinctNonEmpty([
-      ...inside.flatMap(({ sample }) => sample?.warnings ?? []),
-      ...waiting.filter(canAdvise).map(describeWaiting),
-    ]),
+    healthProblems: problems.map(({ text }) => text),
+    healthProblemCodes: problems.map(({ code }) => code),
+    warnings: warnings.map(({ text }) => text),
+    warningCodes: warnings.map(({ code }) => code),
     nodes,
   };
+}
+
+function toCheckedNode(node: DescribedNode, isHealing: boolean, inputs: ViewInputs): CheckedNode {
+  const { id, membership, phase, reachable, sample } = node;
+  const { nodeId, own, readiness, peerOf } = inputs;
+  // The membership change already explains why a healing node or a new learner is not ready.
+  const isExplained = isHealing || (phase === 'learning' && lacksData(sample?.role) && Boolean(own?.leader));
+  if (id === nodeId) return { id, membership, isExplained, report: { ...sample, ...readiness }, failure: '' };
+  return { id, membership, isExplained, report: reachable ? sample : null, failure: peerOf(id).problem };
 }
 
 /** Whether a node without data is waiting for this peer, and cannot connect for a reason other than its membership. */
 function isMissedPeer({ id, phase }: DescribedNode, { own, peerOf }: ViewInputs): boolean {
   if (phase !== 'unknown' || !lacksData(own?.role) || own?.leader) return false;
-  const { problem } = peerOf(id);
-  return problem !== '' && !isRefusedAsUnknown(problem);
+  const peer = peerOf(id);
+  return peer.problem !== '' && !isRefusedAsUnknown(peer);
 }
 
 /**
@@ -154,7 +161,7 @@ function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadV
   const isStaying = (id: NodeId) => voters.includes(id) || configuration.learnersNext.includes(id);
   const inTransition = [...joiningNodeIds(configuration), ...changingVoters(configuration).filter(isStaying)];
   return nodes
-    .filter((node) => node.reachable || node.silentMs < RECONNECT_GRACE_MS)
+    .filter((node) => node.reachable || node.pending)
     .filter((node) => hadVote(node.id) && (hasNoData(node) || inTransition.includes(node.id)))
     .map(({ id }) => id);
 }
@@ -176,8 +183,13 @@ function buildNodeView(id: NodeId, { nodeId, own, configuration, listedNodes, pe
   const logged = configuration === null ? null : findMemberDetail(configuration, id)?.address;
   const addresses = addressesOf(listedNodes.find((node) => node.id === id) ?? logged ?? null);
   if (id === nodeId) return { id, addresses, reachable: true, silentMs: 0, sample: own };
-  const { isLinked, silentMs, sample } = peerOf(id);
-  return { id, addresses, reachable: isLinked && silentMs <= UNREACHABLE_AFTER_MS, silentMs, sample };
+  const { isLinked, silentMs, sample, problem, memberMs } = peerOf(id);
+  const isRecent = silentMs <= UNREACHABLE_AFTER_MS;
+  const reachable = isLinked && isRecent;
+  // A node without data reconnects to its peers when it joins their cluster.
+  const isAwaited = sample === null || (!reachable && lacksData(sample.role));
+  const pending = isAwaited && problem === '' && (isRecent || memberMs < CONNECTING_SECONDS_MAX * 1000);
+  return { id, addresses, reachable, pending, silentMs, sample };
 }
 
 function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
@@ -188,60 +200,4 @@ function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
     peer: hostAndPort(host, peerPort),
     admin: hostAndPort(host, adminPort),
   };
-}
-
-function collectHealthProblems(nodes: readonly DescribedNode[], inputs: ViewInputs): string[] {
-  const responding = nodes.flatMap((node) => {
-    const { id, reachable, sample } = node;
-    if (!reachable || sample === null) return [];
-    return [{ id, ...sample, healthProblem: explainNotReady(id, node.membership, sample.healthProblem) }];
-  });
-  const commitIndex = Math.max(0, ...responding.map((sample) => sample.commitIndex));
-  // Uninitialized and recovering nodes do not know the members yet, so they do not report their peer connections.
-  const settled = responding.filter(({ role }) => !lacksData(role));
-  const { own } = inputs;
-  const isStoreFull = responding.some(({ full }) => full?.includes('store'));
-  return [
-    ...responding.map(({ id, healthProblem }) => attribute(healthProblem, id, inputs.nodeId)),
-    ...nodes.flatMap((node) => collectNodeProblems(node, commitIndex, inputs)),
-    ...(own === null || isStoreFull ? [] : findStoreProblems(own.storeBytes, own.storeBytesMax)),
-    ...findMissingConnections(settled),
-  ];
-}
-
-/** Names the source of a peer's text about "this node", which would otherwise be read as the watched node. */
-function attribute(text: string, id: NodeId, watchedId: NodeId): string {
-  return id !== watchedId && /this node/i.test(text) ? `node ${id} reports: ${text}` : text;
-}
-
-/** Returns the problems of a node that is receiving the data, except those that end when it has caught up. */
-function collectProblemsWhileCatchingUp({ id, reachable, sample }: NodeView, atMs: number): string[] {
-  if (!reachable || sample === null) return [];
-  const { role, leader, healthProblem, certificateExpiryMs } = sample;
-  // Until a node has heard from the leader, its health problem only says what it is waiting for.
-  const reported = role === 'uninitialized' || leader === null ? [] : [healthProblem];
-  const report = { id, reason: '', reported, isRecovering: false, appliedIndex: null, certificateExpiryMs };
-  return [...reported, ...findNodeProblems(report, 0, atMs)];
-}
-
-function collectNodeProblems(node: DescribedNode, commitIndex: number, inputs: ViewInputs): string[] {
-  const { id, reachable, sample } = node;
-  const { nodeId, atMs, ownReason, peerOf } = inputs;
-  if (!reachable) {
-    const { problem } = peerOf(id);
-    return [`node ${id} is unreachable${problem === '' ? '' : `: ${problem}`}`];
-  }
-  const report = {
-    id,
-    reason: explainNotReady(id, node.membership, id === nodeId ? ownReason : (sample?.reason ?? '')),
-    reported: sample === null ? [] : [explainNotReady(id, node.membership, sample.healthProblem), ...sample.warnings],
-    isRecovering: sample?.role === 'recovering',
-    appliedIndex: sample?.appliedIndex ?? null,
-    certificateExpiryMs: sample?.certificateExpiryMs ?? null,
-  };
-  return findNodeProblems(report, commitIndex, atMs);
-}
-
-function distinctNonEmpty(texts: readonly string[]): string[] {
-  return [...new Set(texts)].filter((text) => text !== '');
 }

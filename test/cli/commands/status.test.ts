@@ -233,7 +233,7 @@ describe('raftkv status', () => {
     const members = { voters: [1, 2], learners: [3] };
     const reason = 'this node is not a member of the cluster; to add it: raftkv member add 3';
     const { replica } = JSON.parse(replicaAnswer(3, { lifecycle: 'recovering', voters: [1, 2], commitIndex: 1 }));
-    const added = answer(3, 3, 2, { ready: false, reason, replica });
+    const added = answer(3, 3, 2, { ready: false, reason, reasonCode: 'notAdded', replica });
     const { output } = await status([replicaAnswer(1, members), replicaAnswer(2, members), added]);
     expect(output).toMatch(/^3 .* learner /m);
     expect(output).not.toContain('member add');
@@ -245,10 +245,28 @@ describe('raftkv status', () => {
   ])('advises adding a waiting node only if there is a leader (leader: %i)', async (leader, isAdvised) => {
     const reason = 'this node is not a member of a cluster yet; to add it: raftkv member add 3';
     const { replica } = JSON.parse(replicaAnswer(3, { lifecycle: 'uninitialized', voters: [], commitIndex: 0 }));
-    const waiting = answer(3, 0, 0, { ready: false, reason, replica });
+    const waiting = answer(3, 0, 0, { ready: false, reason, reasonCode: 'notAdded', replica });
     const { output } = await status([...[1, 2].map((id) => replicaAnswer(id, { voters: [1, 2], leader })), waiting]);
     expect(output).toMatch(/^3 .* not a member /m);
     expect(output.includes('raftkv member add 3')).toBe(isAdvised);
+  });
+
+  it('does not call a node disconnected that knows no members while it receives a snapshot', async () => {
+    const members = { voters: [1, 2], learners: [3] };
+    const joining = replicaAnswer(3, { lifecycle: 'recovering', voters: [], commitIndex: 0, peersConnected: [] });
+    const { output } = await status([replicaAnswer(1, members), replicaAnswer(2, members), joining]);
+    expect(output).toMatch(/^3 .* learner /m);
+    expect(output).not.toContain('not connected');
+  });
+
+  it('gives no steps of a recovery while a restored node waits for its members', async () => {
+    const { replica } = JSON.parse(
+      replicaAnswer(1, { lifecycle: 'recovering', leader: 0, voters: [1], learners: [2, 3] }),
+    );
+    const restored = answer(1, 3, 0, { reasonCode: 'awaitingMembers', replica });
+    const { output } = await status([restored, null, null]);
+    expect(output).toMatch(/^1 .* starting /m);
+    expect(output).not.toContain('lost data');
   });
 
   it('does not read an unbounded response', async () => {
@@ -261,6 +279,7 @@ describe('raftkv status', () => {
     const body = JSON.parse(output);
     expect(body).toMatchObject({ cluster: 'demo', leader: 2, serves: true, acceptsWrites: true });
     expect(body.healthProblems).toEqual(['node 3 is unreachable: connection refused']);
+    expect(body.healthProblemCodes).toEqual(['unreachable']);
     expect(body.nodes[0]).toMatchObject({ id: 1, reachable: true, replica: { term: 3, commitIndex: 41 } });
     expect(body.nodes[2]).toMatchObject({ id: 3, reachable: false, error: 'connection refused' });
   });
@@ -326,7 +345,7 @@ describe('raftkv status --strict', () => {
     ['the clock of node 1 is 2.0 s ahead', replicaAnswer(3, { warnings: ['the clock of node 1 is 2.0 s ahead'] })],
     ['node 3 cannot vote until it has received all data', replicaAnswer(3, { lifecycle: 'recovering' })],
     ['node 3 is 5 log entries behind', replicaAnswer(3, { appliedIndex: 36 })],
-    ['nodes 1 and 3 are not connected to each other', replicaAnswer(3, { peersConnected: [2] })],
+    ['nodes 1 and 3 are not connected to each other', replicaAnswer(3, { peersMissing: [{ id: 1, problem: '' }] })],
     [
       'nodes 1 and 3 are not connected to each other: refused by a peer (version)',
       replicaAnswer(3, {
@@ -397,7 +416,7 @@ describe('raftkv status --wait', () => {
     ['is unreachable', null],
     ['is not ready', answer(1, 3, 0)],
     ['cannot vote', replicaAnswer(1, { lifecycle: 'recovering' })],
-    ['not connected', replicaAnswer(1, { peersConnected: [2] })],
+    ['not connected', replicaAnswer(1, { peersMissing: [{ id: 3, problem: '' }] })],
     ['different cluster', replicaAnswer(1, { clusterId: 'f'.repeat(32) })],
     ['membership change', replicaAnswer(1, { memberChange: 'adding node 4' })],
     [

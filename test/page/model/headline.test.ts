@@ -57,6 +57,20 @@ it('a node that has just started does not blame the peers that it has not connec
   expect(buildHeadline(viewWith({ leader: null }, [started, down, down])).title).toBe('Node 1 is starting.');
 });
 
+it('a node that knows the leader makes no claim about the cluster before all voters have reported', () => {
+  const pending: TestNode = { sample: null, reachable: false, pending: true };
+  expect(buildHeadline(viewWith({}, [leader, follower, pending, pending, pending]))).toEqual({
+    title: 'Node 1 is waiting for reports.',
+    detail: 'The state of nodes 3, 4 and 5 is not known yet.',
+    tone: 'degraded',
+  });
+});
+
+it('a restored node that waits for its members has not lost its data', () => {
+  const sample = sampleWith({ role: 'recovering', leader: null, ready: false, reasonCode: 'awaitingMembers' });
+  expect(buildHeadline(viewWith({ leader: null }, [{ sample }])).title).toBe('Node 1 is waiting for members.');
+});
+
 describe('without a leader', () => {
   it('an election is reported if a majority is reachable', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, follower, down]));

@@ -112,6 +112,18 @@ describe('the history', () => {
   });
 });
 
+it('bounds the downtime of a peer only if no node was running to see its restart', () => {
+  const viewAt = (atMs: number, ...uptimes: number[]) =>
+    viewWith(
+      { atMs },
+      uptimes.map((uptimeSeconds) => ({ sample: sampleWith({ uptimeSeconds }) })),
+    );
+  const restartsAt = (...uptimes: number[]) =>
+    [viewAt(1_000, 60, 60), viewAt(9_000, ...uptimes)].reduce(recordView, EMPTY_HISTORY).restarts;
+  expect(restartsAt(2, 2)).toEqual([1, 2].map((id) => ({ fromMs: 1_000, toMs: 9_000, nodes: [id] })));
+  expect(restartsAt(68, 2)).toEqual([]);
+});
+
 it('records the downtime of the watched node once it has restarted', () => {
   const viewAt = (atMs: number, uptimeSeconds: number) =>
     viewWith({ atMs }, [{ sample: sampleWith({ uptimeSeconds }) }]);

@@ -1,38 +1,23 @@
 import { describe, expect, it } from 'vitest';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
-import { describeHealthProblem, describeLostQuorum } from '../../../src/replica/health/health.ts';
+import { describeFullDisk, describeLostQuorum } from '../../../src/replica/health/health.ts';
 import { coreOf } from '../cores.ts';
 
-const none = new Set<number>();
-
 describe('the health problem', () => {
-  it('is empty while there is a leader or an election is in progress', () => {
-    const core = coreOf(1);
-    expect(describeHealthProblem(core, none, '')).toBe('');
-    core.leader = 2;
-    expect(describeHealthProblem(core, new Set([2, 3]), '')).toBe('');
-  });
-
   it('reports a full disk on this node or on too many nodes, and whether writes are rejected', () => {
     const core = coreOf(1);
     core.leader = 2;
+    expect(describeFullDisk(core)).toBe('');
     core.clusterFull = true;
     const refusal = 'no quorum of nodes has free disk space: writes are refused, reads are served';
-    expect(describeHealthProblem(core, none, '')).toBe(refusal);
+    expect(describeFullDisk(core)).toBe(refusal);
     core.diskFull = true;
     const ownDisk = 'the disk of node 1 is full: its log cannot grow until space is freed';
-    expect(describeHealthProblem(core, none, '')).toBe(`${ownDisk}; ${refusal}`);
+    expect(describeFullDisk(core)).toBe(`${ownDisk}; ${refusal}`);
     core.clusterFull = false;
-    expect(describeHealthProblem(core, none, '')).toBe(`${ownDisk}; the cluster accepts writes`);
+    expect(describeFullDisk(core)).toBe(`${ownDisk}; the cluster accepts writes`);
     core.leader = 0;
-    expect(describeHealthProblem(core, none, '')).toBe(ownDisk);
-  });
-
-  it('reports that this node is not part of a cluster before problems of other nodes', () => {
-    const core = coreOf(1);
-    expect(describeHealthProblem(core, new Set([2, 3]), 'another history')).toBe('another history');
-    core.diskFull = true;
-    expect(describeHealthProblem(core, none, 'another history')).toContain('disk');
+    expect(describeFullDisk(core)).toBe(ownDisk);
   });
 
   it.each([

@@ -295,7 +295,7 @@ describe('a node', () => {
       membership.receive(4, news(lifecycle, LIST));
       listen(100);
       expect(persisted).toEqual([]);
-      expect(health.problem).toMatch(/^node 4 .*belongs? to a cluster/);
+      expect(health.problem.text).toMatch(/^node 4 .*belongs? to a cluster/);
     });
 
     it.each(['append', 'heartbeat', 'commit', 'snapshotOffer'] as const)(
@@ -392,7 +392,9 @@ describe('a node', () => {
       listen();
       linkAll(3, 4);
       expect(persisted).toEqual([]);
-      expect(health.problem).toMatch(/^nodes 5 and 7 of this cluster are not in the configuration file\. Use the same/);
+      expect(health.problem.text).toMatch(
+        /^nodes 5 and 7 of this cluster are not in the configuration file\. Use the same/,
+      );
       expect(nodesSent.at(-1)).toEqual([SELF, 3, 4, 5, 7]);
       // The unknown node expires only after a long silence, and each attempt restarts the timer.
       for (let timeouts = 2; timeouts <= 100; timeouts++) {
@@ -426,7 +428,7 @@ describe('a node', () => {
         linkUp(4, '');
         membership.receive(4, news('uninitialized', nodes));
         expect(persisted).toEqual([]);
-        expect(health.problem).toMatch(
+        expect(health.problem.text).toMatch(
           nodes.length === 0
             ? /^node 4 was started with --join: it is waiting to join an existing cluster\. .*start without --join\.$/
             : /^the configuration files differ: node 4 knows of nodes?.*, this node of nodes 2, 3 and 4\. Use the same/,
@@ -448,7 +450,7 @@ describe('a node', () => {
     it('waits for a leader if it is configured to join', () => {
       begin('uninitialized', { initialMembers: null });
       listen(100);
-      expect([persisted, health.problem]).toEqual([[], expect.stringContaining('raftkv member add 2')]);
+      expect([persisted, health.problem.text]).toEqual([[], expect.stringContaining('raftkv member add 2')]);
     });
 
     it('announces its status periodically until it has found a leader', () => {
@@ -481,23 +483,23 @@ describe('a node', () => {
     core.leader = 3;
     health.recordForeignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
     health.onTimer(clock.nowMs + 5000);
-    expect(health.problem).toBe('cluster id a here, b there');
+    expect(health.problem.text).toBe('cluster id a here, b there');
     health.onTimer(clock.nowMs + 11_000);
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
     health.recordForeignPeer(1, 'a member');
     health.onTimer(clock.nowMs + 11_000);
-    expect(health.problem).toBe('a member');
+    expect(health.problem.text).toBe('a member');
   });
 
   it('reports both cluster ids while a peer belongs to a different cluster', () => {
     begin('normal', { term: 3 });
     health.recordForeignPeer(1, 'cluster id a here, b there');
-    expect(health.problem).toBe('cluster id a here, b there');
+    expect(health.problem.text).toBe('cluster id a here, b there');
     // Report it even with a leader, so that an operator deals with the other node.
     core.leader = 3;
-    expect(health.problem).toBe('cluster id a here, b there');
+    expect(health.problem.text).toBe('cluster id a here, b there');
     linkUp(1, CLUSTER);
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
   });
 
   it('reports an address that differs from its configuration file, and keeps serving', () => {
@@ -511,9 +513,11 @@ describe('a node', () => {
         0,
       ),
     });
-    expect(health.problem).toMatch(/^the members know node 2 at .*, but .* moved\.example .*raftkv member update 2$/);
+    expect(health.problem.text).toMatch(
+      /^the members know node 2 at .*, but .* moved\.example .*raftkv member update 2$/,
+    );
     core.leader = 1;
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
     begin('normal', { term: 3, ownAddress: known });
     Object.assign(core, {
       configurations: new ConfigurationTracker(
@@ -522,7 +526,7 @@ describe('a node', () => {
         0,
       ),
     });
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
   });
 
   describe('that is recovering', () => {
@@ -589,12 +593,12 @@ describe('a node', () => {
   it('reports unknown nodes that tried to connect until it has found a leader or is a member', () => {
     begin('recovering', { initialMembers: [SELF] });
     membership.handleUnknownPeer(1, CLUSTER);
-    expect(health.problem).toMatch(/^node 1 of this cluster is not in the configuration file/);
+    expect(health.problem.text).toMatch(/^node 1 of this cluster is not in the configuration file/);
     core.leader = 3;
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
     begin('normal', { term: 3 });
     membership.handleUnknownPeer(9, CLUSTER);
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
   });
 
   it('persists changes to whether it is the only voter in either half of a joint configuration', async () => {
@@ -623,7 +627,7 @@ describe('a node', () => {
     begin('normal', { term: 3 });
     listen(10);
     membership.handleUnknownPeer(9, '');
-    expect({ isIsolated: isIsolated(), problem: health.problem }).toEqual({ isIsolated: true, problem: '' });
+    expect({ isIsolated: isIsolated(), problem: health.problem.text }).toEqual({ isIsolated: true, problem: '' });
   });
 
   it('does not blame a node started with --join once a peer shows that the cluster exists', () => {
@@ -632,28 +636,28 @@ describe('a node', () => {
     membership.receive(5, news('uninitialized', []));
     linkUp(1, CLUSTER);
     membership.receive(1, news('normal', [1, SELF]));
-    expect(health.problem).toBe('node 1 belongs to a cluster: this node waits for its leader');
+    expect(health.problem.text).toBe('node 1 belongs to a cluster: this node waits for its leader');
   });
 
   it('becomes isolated after a long time without a leader, and then reports unknown nodes', () => {
     begin('normal', { term: 3 });
     listen(9);
     membership.handleUnknownPeer(9, CLUSTER);
-    expect([isIsolated(), health.problem]).toEqual([false, '']);
+    expect([isIsolated(), health.problem.text]).toEqual([false, '']);
     listen(10);
     membership.handleUnknownPeer(9, CLUSTER);
     expect(isIsolated()).toBe(true);
-    expect(health.problem).toMatch(/^node 9 of this cluster is not in the configuration file/);
+    expect(health.problem.text).toMatch(/^node 9 of this cluster is not in the configuration file/);
     core.leader = 1;
     tick(11 * ELECTION_MS);
-    expect([isIsolated(), health.problem]).toEqual([false, '']);
+    expect([isIsolated(), health.problem.text]).toEqual([false, '']);
     // A second period of isolation has its own timer and its own unknown nodes.
     core.leader = 0;
     tick(12 * ELECTION_MS);
     tick(21 * ELECTION_MS);
     expect(isIsolated()).toBe(false);
     tick(22 * ELECTION_MS);
-    expect([isIsolated(), health.problem]).toEqual([true, '']);
+    expect([isIsolated(), health.problem.text]).toEqual([true, '']);
   });
 
   it('writes no metadata at startup if nothing has changed', () => {
@@ -709,13 +713,13 @@ describe('a node', () => {
   it('names the peers that have lost data for as long as they report it', () => {
     begin('normal', { term: 3 });
     membership.receive(1, news('recovering', [1, SELF, 3]));
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
     membership.receive(3, news('recovering', [1, SELF, 3]));
-    expect(health.problem).toContain('nodes 1 and 3 lost data');
+    expect(health.problem.text).toContain('nodes 1 and 3 lost data');
     connectedPeers.onPeerDisconnected(1);
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
     membership.receive(1, news('recovering', [1, SELF, 3]));
     membership.receive(3, news('normal', [1, SELF, 3]));
-    expect(health.problem).toBe('');
+    expect(health.problem.text).toBe('');
   });
 });

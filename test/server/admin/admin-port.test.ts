@@ -53,6 +53,8 @@ const replicaStatus: ReplicaStatus = {
   firstLogIndex: 21,
   refusesWrites: false,
   healthProblem: '',
+  healthProblemCode: '',
+  warningCodes: [],
   warnings: [],
 };
 const clock: Clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfIteration() {} };
@@ -125,7 +127,11 @@ describe('the admin port', () => {
   it('responds with 503 and the reason when it is not ready', async () => {
     const response = await sendRequest(await open({ readiness: recoveryReadiness(() => 0) }), '/readyz');
     expect(response.status).toBe(503);
-    expect(JSON.parse(response.body)).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
+    expect(JSON.parse(response.body)).toEqual({
+      ready: false,
+      reason: 'recovering the log: it has read 0.0 MB',
+      reasonCode: 'loadingLog',
+    });
   });
 
   it('returns the status of the node and its replica', async () => {
@@ -138,6 +144,7 @@ describe('the admin port', () => {
       ready: true,
       reason: '',
       access: { users: null, passwords: null, permissions: null },
+      reasonCode: '',
       replica: { ...replicaStatus, replicaProblem: '' },
     });
   });

@@ -14,9 +14,9 @@ afterEach(() => {
 });
 
 const known: Omit<ViewInputs, 'atMs'> = {
-  ...{ cluster: 'test', nodeId: 1, own: sampleWith(), ownReason: '', configuration: null, listedNodes: [] },
+  ...{ cluster: 'test', nodeId: 1, own: sampleWith(), readiness: { reason: '' }, configuration: null, listedNodes: [] },
   hadVote: () => false,
-  peerOf: () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' }),
+  peerOf: () => ({ isLinked: false, silentMs: 0, sample: null, memberMs: 0, refused: false, problem: '' }),
 };
 const viewAt = (atMs: number) => buildClusterView({ ...known, atMs });
 

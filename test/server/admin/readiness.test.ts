@@ -30,9 +30,14 @@ describe('readiness', () => {
   });
 
   it('neither serves nor is ready below the base level, and does both once the level has risen', () => {
-    const readiness = watch({ level: 4, healthProblem: 'run: raftkv upgrade finish' });
+    const readiness = watch({ level: 4, healthProblem: 'run: raftkv upgrade finish', healthProblemCode: 'lowLevel' });
     reads[0]?.onReadReady();
-    expect({ ...readiness.current(), served }).toEqual({ ready: false, reason: status.healthProblem, served: 0 });
+    expect({ ...readiness.current(), served }).toEqual({
+      ready: false,
+      reason: status.healthProblem,
+      reasonCode: 'lowLevel',
+      served: 0,
+    });
     status = { ...status, level: 10, healthProblem: '' };
     clock.advance(50);
     reads[1]?.onReadReady();
@@ -63,7 +68,7 @@ describe('readiness', () => {
     const readiness = watch();
     reads[0]?.onReadReady();
     status = { ...status, leader: 0 };
-    expect(readiness.current()).toEqual({ ready: false, reason: 'no leader' });
+    expect(readiness.current()).toEqual({ ready: false, reason: 'no leader', reasonCode: 'noLeader' });
     status = { ...status, leader: 1 };
     expect(readiness.current().ready).toBe(true);
   });
@@ -85,7 +90,11 @@ describe('readiness', () => {
     reads.splice(0)[0]?.onReadReady();
     const confirmation = readiness.confirm();
     clock.advance(60_000);
-    expect(await confirmation).toEqual({ ready: false, reason: 'catching up: it has applied 70 of 90 log entries' });
+    expect(await confirmation).toEqual({
+      ready: false,
+      reason: 'catching up: it has applied 70 of 90 log entries',
+      reasonCode: 'catchingUp',
+    });
     // The result of the read that started before the pause proves nothing.
     reads.splice(0)[0]?.onReadReady();
     const afterPause = readiness.confirm();
@@ -100,7 +109,11 @@ describe('readiness', () => {
     status = { ...status, leader: 0 };
     expect(readiness.current().reason).toContain('3.5 of 30.1 MB');
     status = { ...status, leader: 1, catchingUp: 'it has no vote yet' };
-    expect(readiness.current()).toEqual({ ready: false, reason: 'catching up: it has no vote yet' });
+    expect(readiness.current()).toEqual({
+      ready: false,
+      reason: 'catching up: it has no vote yet',
+      reasonCode: 'catchingUp',
+    });
     status = { ...status, catchingUp: '' };
     expect(readiness.current().ready).toBe(true);
   });
@@ -112,7 +125,11 @@ describe('readiness', () => {
   it('reports a health problem or missing membership instead of guessing', () => {
     const reason = (changes: Partial<ReplicaStatus>) => watch(changes).current().reason;
     expect(reason({ healthProblem: 'nodes 1 and 3 have lost data' })).toBe('nodes 1 and 3 have lost data');
-    expect(reason({ healthProblem: '', lifecycle: 'recovering', voters: [1, 3] })).toContain('raftkv member add 2');
+    expect(reason({ healthProblem: '', lifecycle: 'recovering', voters: [1, 3], leader: 0 })).toContain(
+      'raftkv member add 2',
+    );
+    // A leader sends entries only to members.
+    expect(watch({ leader: 1 }).current().reasonCode).toBe('catchingUp');
     const newcomer = { catchingUp: 'it has received 1.0 of 2.0 MB of a snapshot', appliedIndex: 0, lastLogIndex: 0 };
     expect(reason({ ...newcomer, commitIndex: 0 })).toBe(`catching up: ${newcomer.catchingUp}`);
     expect(reason({ catchingUp: 'it has no vote yet', appliedIndex: 5, lastLogIndex: 9 })).toBe(
@@ -139,7 +156,11 @@ describe('readiness', () => {
   it('reports how much of the log has been read during startup', async () => {
     let bytes = 0;
     const readiness = recoveryReadiness(() => bytes);
-    expect(readiness.current()).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
+    expect(readiness.current()).toEqual({
+      ready: false,
+      reason: 'recovering the log: it has read 0.0 MB',
+      reasonCode: 'loadingLog',
+    });
     bytes = 123_456_789;
     expect((await readiness.confirm()).reason).toBe('recovering the log: it has read 123.5 MB');
   });
@@ -153,7 +174,7 @@ describe('readiness', () => {
     expect(readiness.current().reason).toContain('recovering the log');
     isLeaving = true;
     expect([readiness.current(), await readiness.confirm()]).toEqual(
-      Array(2).fill({ ready: false, reason: 'this node is being removed from the cluster' }),
+      Array(2).fill({ ready: false, reason: 'this node is being removed from the cluster', reasonCode: 'leaving' }),
     );
   });
 });

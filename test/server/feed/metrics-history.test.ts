@@ -50,6 +50,14 @@ describe("a node's recorded past", () => {
     ]);
   });
 
+  it('records no outage of a peer before an attempt to connect has failed', () => {
+    const past = new MetricsHistoryRecorder();
+    past.finishStep(sampleWithCounts(0, 0), 0);
+    const peersMissing = ['', 'connection refused'].map((problem, i) => ({ id: i + 2, refused: false, problem }));
+    const { outages } = past.report(sampleWithCounts(0, 0, { peersMissing }), 100);
+    expect(outages?.map(({ id }) => id)).toEqual([3]);
+  });
+
   it('lists members that were disconnected, even briefly, but not during startup', () => {
     const past = new MetricsHistoryRecorder();
     const missing = (...ids: number[]) =>

@@ -8,8 +8,8 @@ const leader: TestNode = { sample: sampleWith({ role: 'leader', peersConnected: 
 const leaderAlone: TestNode = { sample: sampleWith({ role: 'leader', peersConnected: [] }) };
 const gone: TestNode = { sample: sampleWith(), reachable: false };
 const empty: TestNode = { sample: sampleWith({ role: 'recovering', ready: false }) };
-const reason = 'node 1 is not connected: refused by a peer (unknownPeer): node 2 is not a member of the cluster';
-const refused: TestNode = { sample: sampleWith({ role: 'uninitialized', leader: null, ready: false, reason }) };
+const reasonCode = 'unknownToPeers';
+const refused: TestNode = { sample: sampleWith({ role: 'uninitialized', leader: null, ready: false, reasonCode }) };
 
 it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
   ['a node that is not a member', { voters: [1] }, [leaderAlone, gone], ['leader', 'not a member']],
@@ -29,6 +29,14 @@ it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
     ['not connected', 'waiting to join'],
   ],
   ['a new node, by itself, while its promotion is saved', { seenBy: 2 }, [leader, empty], ['leader', 'learner']],
+  ['a new node, by a waiting one', { seenBy: 2, voters: [] }, [empty, refused], ['learner', 'not a member']],
+  ['a member that has not reported yet', {}, [leader, { sample: null, pending: true }], ['leader', 'not known yet']],
+  [
+    'a restored node that waits for its members',
+    { voters: [1] },
+    [{ sample: sampleWith({ role: 'recovering', leader: null, reasonCode: 'awaitingMembers' }) }],
+    ['starting'],
+  ],
   ['a voter that lost its data', {}, [leader, empty], ['leader', 'recovering']],
   ['a member that is down', {}, [leader, gone], ['leader', 'unreachable']],
   [

@@ -2,19 +2,24 @@ import { describe, expect, it } from 'vitest';
 import { createVoterConfiguration } from '../../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
-import { buildClusterView, type ViewInputs } from '../../../src/server/feed/view.ts';
+import { buildClusterView, type PeerState, type ViewInputs } from '../../../src/server/feed/view.ts';
+import { NO_PROBLEM } from '../../../src/transport/types.ts';
 import { addressOf } from '../../replica/cluster.ts';
 import { sampleWith } from './samples.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 
-function buildView(changes: Partial<ViewInputs> = {}) {
+type TestInputs = Partial<Omit<ViewInputs, 'peerOf'>> & { readonly peerOf?: (id: number) => Partial<PeerState> };
+
+const HEALTHY_PEER = { isLinked: true, silentMs: 10, sample: sampleWith(), memberMs: 60_000, ...NO_PROBLEM };
+
+function buildView({ peerOf, ...changes }: TestInputs = {}) {
   return buildClusterView({
-    ...{ cluster: 'test', nodeId: 1, atMs: 0, own: sampleWith(), ownReason: '' },
+    ...{ cluster: 'test', nodeId: 1, atMs: 0, own: sampleWith(), readiness: { reason: '' } },
     configuration: createVoterConfiguration([1, 2], [1, 2].map(detail)),
     listedNodes: [{ id: 1, ...addressOf(1) }],
     hadVote: () => false,
-    peerOf: () => ({ isLinked: true, silentMs: 10, sample: sampleWith(), problem: '' }),
+    peerOf: (id) => ({ ...HEALTHY_PEER, ...peerOf?.(id) }),
     ...changes,
   });
 }
@@ -40,16 +45,36 @@ describe('a cluster view', () => {
   it('explains why a member is not ready or is unreachable, and ignores non-members', () => {
     const unreachable = { isLinked: false, silentMs: 10, sample: null, problem: 'refused' };
     const view = buildView({
-      ownReason: 'stopping',
+      readiness: { reason: 'stopping' },
       peerOf: () => unreachable,
       listedNodes: [{ id: 5, ...addressOf(5) }],
     });
     expect(view.healthProblems).toEqual(['node 1 is not ready: stopping', 'node 2 is unreachable: refused']);
   });
 
+  it.each<[string, Partial<PeerState>, string[]]>([
+    ['was just added', { isLinked: false, silentMs: 60_000, memberMs: 100 }, []],
+    ['has just connected', { silentMs: 2_000, memberMs: 2_000 }, []],
+    ['failed to connect', { isLinked: false, memberMs: 100, problem: 'connection refused' }, ['unreachable']],
+    ['has been silent for long', { silentMs: 60_000 }, ['unreachable']],
+  ])('blames a member without a sample only after a failure: one that %s', (_what, peer, codes) => {
+    const { nodes, healthProblemCodes } = buildView({ peerOf: () => ({ sample: null, ...peer }) });
+    expect({ pending: nodes[1]?.pending, codes: healthProblemCodes }).toEqual({ pending: codes.length === 0, codes });
+  });
+
+  it.each([undefined, 'fromALaterVersion'])('shows a sentence with the code %s as it is', (healthProblemCode) => {
+    const healthProblem = 'this node is not a member of a cluster yet; to add it: raftkv member add 2';
+    const view = buildView({ peerOf: () => ({ sample: sampleWith({ healthProblem, healthProblemCode }) }) });
+    expect(view.healthProblems).toEqual([healthProblem]);
+  });
+
   it('reports the same problems as `raftkv status`', () => {
     const own = sampleWith({ commitIndex: 20_000, appliedIndex: 20_000, storeBytes: 95, storeBytesMax: 100 });
-    const sample = sampleWith({ appliedIndex: 5, certificateExpiryMs: 24 * 3600 * 1000, peersConnected: [3] });
+    const sample = sampleWith({
+      appliedIndex: 5,
+      certificateExpiryMs: 24 * 3600 * 1000,
+      peersMissing: [{ id: 1, ...NO_PROBLEM }],
+    });
     const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect(view.healthProblems).toEqual([
       'node 2 is 19995 log entries behind',
@@ -77,7 +102,13 @@ describe('a cluster view', () => {
   it('lists the nodes in the configuration file while this node recovers its log', () => {
     const listedNodes = [1, 2].map((id) => ({ id, ...addressOf(id) }));
     const peerOf = () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' });
-    const view = buildView({ own: null, ownReason: 'recovering the log', configuration: null, listedNodes, peerOf });
+    const view = buildView({
+      own: null,
+      readiness: { reason: 'recovering the log' },
+      configuration: null,
+      listedNodes,
+      peerOf,
+    });
     expect(view).toMatchObject({ leader: null, term: 0, clusterId: '', voters: [] });
     expect(view.nodes).toMatchObject([{ id: 1, reachable: true, sample: null }, { id: 2 }]);
     expect(view.healthProblems).toEqual(['node 1 is not ready: recovering the log']);
@@ -97,7 +128,8 @@ describe('a cluster view', () => {
       const empty = sampleWith({
         role,
         ready: false,
-        reason: 'this node is not a member of a cluster yet; to add it: raftkv member add 2',
+        reason: 'any wording',
+        reasonCode: 'notAdded',
       });
       const hasAll = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
       const peerOf = (id: number) => (id === 2 ? { ...hasAll, sample: empty } : hasAll);
@@ -109,8 +141,8 @@ describe('a cluster view', () => {
       // Without a leader or an intact majority, the node cannot restore its data.
       const withoutLeader = buildView({ ...known, own: sampleWith({ leader: null }) });
       const withoutMajority = buildView({ ...known, peerOf: (id) => ({ ...peerOf(id), isLinked: id === 2 }) });
-      for (const { healthProblems } of [withoutLeader, ...(role === 'uninitialized' ? [withoutMajority] : [])])
-        expect(healthProblems.join()).toContain('node 2 is waiting for the data');
+      for (const { healthProblemCodes } of [withoutLeader, ...(role === 'uninitialized' ? [withoutMajority] : [])])
+        expect(healthProblemCodes).toContain('catchingUp');
     },
   );
 
@@ -148,8 +180,16 @@ describe('a cluster view', () => {
 describe('a cluster view with nodes that have no data', () => {
   const listed = (...ids: number[]) => ids.map((id) => ({ id, ...addressOf(id) }));
   const linked = (sample: NodeSample) => ({ isLinked: true, silentMs: 0, sample, problem: '' });
-  const emptyWith = (reason: string) =>
-    sampleWith({ role: 'uninitialized', leader: null, ready: false, reason, healthProblem: reason });
+  const emptyWith = (reason: string, code = '') =>
+    sampleWith({
+      role: 'uninitialized',
+      leader: null,
+      ready: false,
+      reason,
+      reasonCode: code,
+      healthProblem: reason,
+      healthProblemCode: code,
+    });
   const noMembers = createVoterConfiguration([]);
 
   it('does not advise adding a node while there is no leader', () => {
@@ -163,9 +203,9 @@ describe('a cluster view with nodes that have no data', () => {
   it("does not present a peer's problem as that of the watched node", () => {
     const samples = new Map([
       [2, sampleWith({ leader: null })],
-      [3, emptyWith('node 2 belongs to a cluster: this node waits for its leader')],
+      [3, emptyWith('node 2 belongs to a cluster: this node waits for its leader', 'awaitingLeader')],
     ]);
-    const waiting = emptyWith('this node is not a member of a cluster yet; to add it: raftkv member add 5');
+    const waiting = emptyWith('any wording', 'notAdded');
     const peerOf = (id: number) => linked(samples.get(id) ?? waiting);
     const view = buildView({ own: emptyWith(''), configuration: noMembers, listedNodes: listed(2, 3, 5), peerOf });
     expect([...view.healthProblems, ...view.warnings]).toEqual([
@@ -174,8 +214,8 @@ describe('a cluster view with nodes that have no data', () => {
   });
 
   it('says why each peer is unreachable, unless the peer only does not know this node', () => {
-    const problems = ['', '', 'connection refused', 'refused by a peer (unknownPeer): node 1 is not a member', ''];
-    const peerOf = (id: number) => ({ isLinked: false, silentMs: 0, sample: null, problem: problems[id] ?? '' });
+    const problems = [{}, {}, { problem: 'connection refused' }, { problem: 'any wording', refusal: 'unknownPeer' }];
+    const peerOf = (id: number) => ({ isLinked: false, sample: null, ...problems[id] });
     const view = buildView({ own: emptyWith(''), configuration: noMembers, listedNodes: listed(2, 3, 4), peerOf });
     expect(view.healthProblems).toEqual(['node 2 is unreachable: connection refused']);
   });
