@@ -331,6 +331,7 @@ function nodeTableRow({ node, response, failure }: NodeReport, overview: Cluster
     isReachable: response !== null,
     role: response?.replica ? reportedRoleOf(response.replica) : null,
     reasonCode: response?.reasonCode,
+    followsLeader: Boolean(response?.replica?.leader),
   });
   // The state column already says that a member is unreachable, and why.
   const role = response === null && description.phase !== 'outside' ? '-' : description.label;

@@ -26,14 +26,18 @@ interface Observation {
   /** Null until the node has read its log. */
   readonly role: Role | null;
   readonly reasonCode: string | undefined;
+  readonly followsLeader: boolean;
 }
 
-export function describeNode({ membership, isReachable, role, reasonCode }: Observation): NodeDescription {
+export function describeNode(observation: Observation): NodeDescription {
+  const { membership, isReachable, role, reasonCode, followsLeader } = observation;
   if (membership === 'outside') return { phase: 'outside', label: 'not a member' };
   if (!isReachable && membership === 'unknown') return { phase: 'unknown', label: 'not connected' };
   if (!isReachable) return { phase: 'down', label: 'unreachable' };
   if (role === null || reasonCode === 'awaitingMembers') return { phase: 'starting', label: 'starting' };
-  if (role === 'learner' || (membership === 'learner' && lacksData(role)))
+  // A leader demotes a voter without data at once, so the report of one that follows it predates a promotion.
+  const isPromoted = role === 'recovering' && followsLeader;
+  if (role === 'learner' || isPromoted || (membership === 'learner' && lacksData(role)))
     return { phase: 'learning', label: 'learner' };
   if (role === 'uninitialized') return { phase: 'joining', label: 'waiting to join' };
   if (role === 'recovering') return { phase: 'repairing', label: 'recovering' };
@@ -43,10 +47,16 @@ export function describeNode({ membership, isReachable, role, reasonCode }: Obse
 export function describeNodeInView(node: NodeView, view: ViewOfMembers): NodeDescription {
   const membership = membershipInView(node.id, view);
   if (node.pending && membership !== 'outside') return { phase: 'pending', label: 'not known yet' };
-  const { role = null, reasonCode } = node.sample ?? {};
+  const { role = null, reasonCode, leader } = node.sample ?? {};
   // Without the members, a node that was just added looks like one that lost its disk.
   const mayBeNew = membership === 'unknown' && role === 'recovering' && reasonCode !== 'quorumLost';
-  return describeNode({ membership, isReachable: node.reachable, role: mayBeNew ? 'uninitialized' : role, reasonCode });
+  return describeNode({
+    membership,
+    followsLeader: Boolean(leader),
+    isReachable: node.reachable,
+    role: mayBeNew ? 'uninitialized' : role,
+    reasonCode,
+  });
 }
 
 /** The causes with which a node reports that it is not a member, or that its peers refuse it as such. */

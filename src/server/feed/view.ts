@@ -160,9 +160,12 @@ function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadV
   if (intactVoters.length * 2 <= voters.length) return [];
   const isStaying = (id: NodeId) => voters.includes(id) || configuration.learnersNext.includes(id);
   const inTransition = [...joiningNodeIds(configuration), ...changingVoters(configuration).filter(isStaying)];
+  // The last sample of a new voter can be older than its promotion.
+  const isPromoted = ({ id, sample }: NodeView) =>
+    voters.includes(id) && sample?.role === 'recovering' && sample.leader;
   return nodes
     .filter((node) => node.reachable || node.pending)
-    .filter((node) => hadVote(node.id) && (hasNoData(node) || inTransition.includes(node.id)))
+    .filter((node) => hadVote(node.id) && ((hasNoData(node) && !isPromoted(node)) || inTransition.includes(node.id)))
     .map(({ id }) => id);
 }
 

@@ -225,7 +225,7 @@ describe('raftkv status', () => {
   });
 
   it('shows the actual state of a non-voting node', async () => {
-    const recovering = replicaAnswer(1, { lifecycle: 'recovering' });
+    const recovering = replicaAnswer(1, { lifecycle: 'recovering', leader: 0 });
     expect((await status([recovering, answer(2, 3, 2), null])).output).toMatch(/^1 .* recovering /m);
   });
 

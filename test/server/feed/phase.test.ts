@@ -37,7 +37,13 @@ it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
     [{ sample: sampleWith({ role: 'recovering', leader: null, reasonCode: 'awaitingMembers' }) }],
     ['starting'],
   ],
-  ['a voter that lost its data', {}, [leader, empty], ['leader', 'recovering']],
+  [
+    'a voter that lost its data',
+    {},
+    [leader, { sample: sampleWith({ role: 'recovering', leader: null }) }],
+    ['leader', 'recovering'],
+  ],
+  ['a new voter whose sample predates its promotion', {}, [leader, empty], ['leader', 'learner']],
   ['a member that is down', {}, [leader, gone], ['leader', 'unreachable']],
   [
     'a removed node, by itself',

@@ -146,6 +146,15 @@ describe('a cluster view', () => {
     },
   );
 
+  it('does not take a new voter whose sample predates its promotion for one that lost its data', () => {
+    const configuration = createVoterConfiguration([1, 2, 3], [1, 2, 3].map(detail));
+    const peerOf = (id: number) => (id === 3 ? { sample: sampleWith({ role: 'recovering', ready: false }) } : {});
+    expect(buildView({ configuration, peerOf, hadVote: () => true })).toMatchObject({
+      memberChange: '',
+      healthProblems: [],
+    });
+  });
+
   it('advises adding a listed node, unless it was removed', () => {
     const listedNodes = [4, 5].map((id) => ({ id, ...addressOf(id) }));
     const configuration = { ...createVoterConfiguration([1, 2], [1, 2].map(detail)), removed: [5] };
