@@ -4,6 +4,7 @@ import {
   memcachedModel,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
+import type { BoundRefusals } from './bound-refusals.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -34,6 +35,7 @@ export class Client {
   readonly #world: World;
   readonly #plan: Plan;
   readonly #random: Random;
+  readonly #boundRefusals: BoundRefusals;
   readonly #nodes: readonly SimNode[];
   readonly #history: History;
   readonly #workload: Workload;
@@ -56,6 +58,7 @@ export class Client {
     random: Random,
     nodes: readonly SimNode[],
     history: History,
+    boundRefusals: BoundRefusals,
     flushes: boolean,
   ) {
     this.id = id;
@@ -64,6 +67,7 @@ export class Client {
     this.#random = random;
     this.#nodes = nodes;
     this.#history = history;
+    this.#boundRefusals = boundRefusals;
     this.#workload = { keys: plan.keys, flushes, currentKey: (keyId) => history.currentKey(keyId) };
     this.#nodeAt = id % nodes.length;
     this.#takeNewOwnKey();
@@ -196,6 +200,7 @@ export class Client {
       this.#history.refused++;
       return;
     }
+    if (this.#boundRefusals.recognize(reply.line, call)) return;
     this.served++;
     const output = outputOf(input, reply);
     if (output.kind === 'value' && output.unique !== null) this.#uniques.set(input.key, output.unique);

@@ -13,7 +13,7 @@ import type { World } from './world.ts';
  * outcomes.
  */
 
-/** How a key is used: `n` for incr and decr, `s` for strings, `t` for items with a TTL, `x` for incr only. */
+/** How a key is used: `n` for incr, decr and sums, `s` for strings, `t` for items with a TTL, `x` for incr only. */
 export type KeyKind = 'n' | 's' | 't' | 'x';
 const KINDS: readonly KeyKind[] = ['n', 's', 't', 'x'];
 
@@ -39,6 +39,8 @@ export class History {
   unknown = 0;
   /** The number of writes rejected because all disks were full. */
   refused = 0;
+  /** The number of sums that their bound stopped. */
+  outOfBounds = 0;
   /** Whether the store was flushed, which invalidates the counter totals. */
   flushed = false;
   readonly #world: World;
@@ -70,6 +72,7 @@ export class History {
   record(client: number, input: MemcachedInput, output: MemcachedOutput | undefined, call: number): void {
     const operation = { client, input, output, call, return: this.#world.nextTimestamp() };
     if (output === undefined) this.unknown++;
+    if (output?.kind === 'reply' && output.text === 'OUT_OF_BOUNDS') this.outOfBounds++;
     if (input.kind === 'flush') {
       this.flushed = true;
       this.#flushes.push(operation);

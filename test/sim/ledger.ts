@@ -1,3 +1,4 @@
+import { SUM_DOWN_FLAGS } from '../../src/kv/operations/bound.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Command, Item } from '../kv/harness.ts';
@@ -60,6 +61,11 @@ export class Ledger {
 
   get length(): number {
     return this.#finished.length;
+  }
+
+  /** The number of transactions that a bound stopped. */
+  get outOfBounds(): number {
+    return this.#finished.filter(({ reply }) => reply?.at(-1)?.endsWith(' OUT_OF_BOUNDS')).length;
   }
 
   end(transaction: Transaction, reply: readonly string[] | null): void {
@@ -173,7 +179,7 @@ function show(item: Pick<Item, 'value' | 'cas'> | undefined): string {
 }
 
 /** The command as a client sends it. */
-export function lineOf({ op, key = '', value = '', arg = 0n }: Command): string {
+export function lineOf({ op, key = '', value = '', flags, arg = 0n }: Command): string {
   switch (op) {
     case Op.check:
       return `check ${key} ${arg}\r\n`;
@@ -181,6 +187,8 @@ export function lineOf({ op, key = '', value = '', arg = 0n }: Command): string 
       return `incr ${key} ${arg}\r\n`;
     case Op.decr:
       return `decr ${key} ${arg}\r\n`;
+    case Op.boundedSum:
+      return `${flags === SUM_DOWN_FLAGS ? 'sumdown' : 'sumup'} ${key} ${arg} 0 ${value}\r\n`;
     case Op.delete:
       return `delete ${key}\r\n`;
     case Op.cas:

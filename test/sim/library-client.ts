@@ -11,6 +11,7 @@ import {
   memcachedModel,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
+import type { BoundRefusals } from './bound-refusals.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -32,6 +33,7 @@ export class LibraryClient {
   readonly #plan: Plan;
   readonly #random: Random;
   readonly #history: History;
+  readonly #boundRefusals: BoundRefusals;
   readonly #workload: Workload;
   readonly #sender: Sender;
   /** Whether sessions in this run last until their client closes. */
@@ -49,12 +51,21 @@ export class LibraryClient {
   #ownKey = '';
   #ownState = memcachedModel.init();
 
-  constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], history: History) {
+  constructor(
+    id: number,
+    world: World,
+    plan: Plan,
+    random: Random,
+    nodes: readonly SimNode[],
+    history: History,
+    boundRefusals: BoundRefusals,
+  ) {
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
     this.#random = random;
     this.#history = history;
+    this.#boundRefusals = boundRefusals;
     this.#workload = { keys: plan.keys, flushes: false, currentKey: (keyId) => history.currentKey(keyId) };
     const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'clockJump');
     this.#keepsSessions = plan.upgrade === null && !endsSessions;
@@ -169,6 +180,7 @@ export class LibraryClient {
     this.#history.replies++;
     this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
     if (output === 'nothing') return output;
+    if (output?.kind === 'reply' && this.#boundRefusals.recognize(output.text, call)) return 'nothing';
     this.#history.record(this.#id, input, output, call);
     if (output?.kind === 'value' && output.unique !== null) this.#uniques.set(key, output.unique);
     return output;

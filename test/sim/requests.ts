@@ -55,11 +55,17 @@ export function generateForKey(
 }
 
 function generateForNumber(random: Random, key: string): Request {
+  if (random.chance(0.3)) return generateBoundedSum(random, key);
   const roll = random.below(10);
   if (roll < 4) return request({ kind: 'incr', key, delta: 1 + random.below(9) });
   if (roll < 6) return request({ kind: 'decr', key, delta: 1 + random.below(9) });
   if (roll < 9) return request({ kind: random.pick(['get', 'gets', 'gat']), key });
-  return request({ kind: 'set', key, value: String(random.below(1000)) });
+  return request({ kind: 'set', key, value: String(random.below(random.pick([20, 1000]))) });
+}
+
+/** The numbers are small, so that a result is often exactly at its bound, or just beyond it. */
+function generateBoundedSum(random: Random, key: string): Request {
+  return request({ kind: random.pick(['sumup', 'sumdown']), key, delta: random.below(9), bound: random.below(16) });
 }
 
 function generateForExpiring(random: Random, key: string, name: string): Request {

@@ -64,18 +64,19 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   const nodes = ids.map((id) => new SimNode(id, world, plan, random.fork(10 + id), network, checks));
   const flushes = random.chance(FLUSHING_SHARE);
   const history = new History(world, plan.keys);
+  const { boundRefusals } = checks.levels;
   const clients = Array.from(
     { length: plan.clients },
-    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, flushes),
+    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, boundRefusals, flushes),
   );
   const libraryClients = Array.from(
     { length: flushes ? 0 : plan.libraryClients },
-    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history),
+    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history, boundRefusals),
   );
   const ledger = new Ledger(world);
   const transactionClients = Array.from(
     { length: flushes ? 0 : plan.transactionClients },
-    (_, i) => new TransactionClient(i, world, plan, new Random(seed, 600 + i), nodes, ledger),
+    (_, i) => new TransactionClient(i, world, plan, new Random(seed, 600 + i), nodes, ledger, boundRefusals),
   );
   const subscribers = Array.from(
     { length: new Random(seed, 700).pick(SUBSCRIBER_COUNTS) },
@@ -194,6 +195,9 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
       withdrawnRequests: accessProbes.sentToStaleNodes,
       writesRefused: history.refused,
       transactions: ledger.committed,
+      sumsOutOfBounds: history.outOfBounds,
+      transactionsOutOfBounds: ledger.outOfBounds,
+      boundsBelowLevel: boundRefusals.count,
     },
     cpuMs: cpuMs() - startedMs,
   };

@@ -1,6 +1,8 @@
+import { SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../../src/kv/operations/bound.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { Command } from '../kv/harness.ts';
 import type { Random } from '../support/random.ts';
+import type { BoundRefusals } from './bound-refusals.ts';
 import { type Ledger, lineOf, type Transaction } from './ledger.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -27,6 +29,7 @@ export class TransactionClient {
   readonly #world: World;
   readonly #plan: Plan;
   readonly #random: Random;
+  readonly #boundRefusals: BoundRefusals;
   readonly #nodes: readonly SimNode[];
   readonly #ledger: Ledger;
   readonly #usesSession: boolean;
@@ -50,13 +53,22 @@ export class TransactionClient {
   /** The balances most recently read. */
   #balances = new Map<string, { readonly value: string; readonly unique: number | null }>();
 
-  constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], ledger: Ledger) {
+  constructor(
+    id: number,
+    world: World,
+    plan: Plan,
+    random: Random,
+    nodes: readonly SimNode[],
+    ledger: Ledger,
+    boundRefusals: BoundRefusals,
+  ) {
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
     this.#random = random;
     this.#nodes = nodes;
     this.#ledger = ledger;
+    this.#boundRefusals = boundRefusals;
     this.#usesSession = random.chance(0.6);
     this.#nodeAt = random.below(nodes.length);
   }
@@ -162,7 +174,20 @@ export class TransactionClient {
       { op: Op.decr, key: from, arg: BigInt(amount) },
       { op: Op.incr, key: to, arg: BigInt(amount) },
     ];
-    switch (this.#random.below(4)) {
+    // The result is often exactly at its bound, or just beyond it.
+    const margin = () => amount - 1 + this.#random.below(4);
+    const bounded = (key: string, flags: number, bound: number) => ({
+      op: Op.boundedSum,
+      key,
+      flags,
+      arg: BigInt(amount),
+      value: `${bound}`,
+    });
+    const sums = [
+      bounded(from, SUM_DOWN_FLAGS, Math.max(0, balanceOf(from) - margin())),
+      bounded(to, SUM_UP_FLAGS, balanceOf(to) + margin()),
+    ];
+    switch (this.#random.below(6)) {
       case 0:
         return [...unconditional, { op: Op.check, key: from, arg: uniqueOf(from) }];
       case 1:
@@ -170,6 +195,11 @@ export class TransactionClient {
           { op: Op.cas, key: from, value: `${balanceOf(from) - amount}`, arg: uniqueOf(from) },
           { op: Op.cas, key: to, value: `${balanceOf(to) + amount}`, arg: uniqueOf(to) },
         ];
+      case 2:
+        return sums;
+      case 3:
+        // The conflict must win although it comes after the bound.
+        return [...sums, { op: Op.check, key: from, arg: uniqueOf(from) }];
       default:
         return unconditional;
     }
@@ -199,6 +229,12 @@ export class TransactionClient {
 
   /** Handles a reply. Returns false if no more replies are expected on this connection. */
   #handleReply({ kind, call }: PendingRequest, reply: Reply): boolean {
+    if (this.#boundRefusals.recognize(reply.line, call)) {
+      // No earlier copy can have been applied at this level. The sequence number stays unused.
+      this.#close(this.#lines);
+      this.#failOver(reply.line);
+      return false;
+    }
     if (isOutcomeUnknown(reply) || isRefused(reply) || reply.line.startsWith('SERVER_ERROR no ')) {
       // A rejected write is known to have had no effect. After any other error, the outcome is unknown.
       if (kind === 'commit' && this.#session === '') this.#close(isRefused(reply) ? this.#lines : null);

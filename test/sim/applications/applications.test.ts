@@ -19,7 +19,7 @@ it('a hundred seeds check every property, and replay exactly', { tags: 'long' },
     for (const name of Object.keys(counts)) counted.add(name);
     if (seed % 4 === 0) expect((await runChecked(seed, runSeed)).traceHash, `seed ${seed}`).toBe(traceHash);
   }
-  const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota'];
+  const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota', 'bounds'];
   const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost', 'aborts'];
   const scenes = [
     'items',

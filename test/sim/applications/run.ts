@@ -13,6 +13,7 @@ import { counters } from './workloads/counters.ts';
 import { holds } from './workloads/holds.ts';
 import { locks } from './workloads/locks.ts';
 import { quotas } from './workloads/quotas.ts';
+import { sales } from './workloads/sales.ts';
 import { loadScenes, overloadScenes, SEEDS_PER_SCRIPTED_RUN, scenes } from './workloads/scenes.ts';
 import { sessions } from './workloads/sessions.ts';
 import { sharedLists } from './workloads/shared-lists.ts';
@@ -48,6 +49,7 @@ const WORKLOADS = [
   holds,
   quotas,
   counters,
+  sales,
   sessions,
   caches,
 ];

@@ -4,6 +4,7 @@ import { adapterMutants } from './adapter-mutants.ts';
 import { archiveMutants } from './archive-mutants.ts';
 import { authorMutants } from './author-mutants.ts';
 import { backlogMutants } from './backlog-mutants.ts';
+import { boundMutants } from './bound-mutants.ts';
 import { callMutants } from './call-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { coordinationMutants } from './coordination-mutants.ts';
@@ -41,6 +42,7 @@ export const allMutants: readonly Mutant[] = [
   ...sessionMutants,
   ...authorMutants,
   ...transactionMutants,
+  ...boundMutants,
   ...keepMutants,
   ...partMutants,
   ...levelMutants,

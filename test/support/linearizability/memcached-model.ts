@@ -1,4 +1,4 @@
-import { applyCommand, isNumber } from '../reference-model.ts';
+import { applyCommand, isNumber, numberIn, type Outcome } from '../reference-model.ts';
 import type { Model, Operation } from './checker.ts';
 
 /**
@@ -14,7 +14,15 @@ type Write =
   | { readonly kind: 'delete' | 'touch' | 'flush'; readonly key: string }
   | { readonly kind: 'set' | 'add' | 'replace' | 'append' | 'prepend'; readonly key: string; readonly value: string }
   | { readonly kind: 'cas'; readonly key: string; readonly value: string; readonly unique: number }
-  | { readonly kind: 'incr' | 'decr'; readonly key: string; readonly delta: number };
+  | { readonly kind: 'incr' | 'decr'; readonly key: string; readonly delta: number }
+  | BoundedSum;
+/** `bound` is the highest result of a `sumup`, or the lowest of a `sumdown`. */
+type BoundedSum = {
+  readonly kind: 'sumup' | 'sumdown';
+  readonly key: string;
+  readonly delta: number;
+  readonly bound: number;
+};
 /** A pseudo-operation that no client sends: the item that holds `value` has a TTL, and may expire at any time. */
 type Expiry = { readonly kind: 'expire'; readonly key: string; readonly value: string };
 export type MemcachedInput = Read | Write | Expiry;
@@ -37,7 +45,7 @@ interface State {
 
 /** Represents a missing item. No test value contains this string. */
 const ABSENT = '\0absent';
-const UNCHANGING_REPLIES = ['NOT_STORED', 'EXISTS', 'NOT_FOUND', 'TOUCHED'];
+const UNCHANGING_REPLIES = ['NOT_STORED', 'EXISTS', 'NOT_FOUND', 'TOUCHED', 'OUT_OF_BOUNDS'];
 /**
  * The store was full, or the item would be too large: nothing has changed, except that a `set` removes the old item.
  */
@@ -82,7 +90,8 @@ function withoutPadding(value: string): string {
 }
 
 function stepWrite(state: State, input: Write, output: MemcachedOutput | undefined): State | undefined {
-  const { reply, after } = applyCommand(state.value, state.unique, input);
+  const { reply, after } =
+    'bound' in input ? applySum(state.value ?? '0', input) : applyCommand(state.value, state.unique, input);
   if (output !== undefined) {
     if (output.kind !== 'reply') return undefined;
     if (REFUSALS.includes(output.text)) return input.kind === 'set' ? without(state) : state;
@@ -93,6 +102,15 @@ function stepWrite(state: State, input: Write, output: MemcachedOutput | undefin
   }
   if (after === undefined) return state;
   return after === null ? without(state) : written(state, after);
+}
+
+function applySum(value: string, { kind, delta, bound }: BoundedSum): Outcome {
+  const count = numberIn(value);
+  const isUp = kind === 'sumup';
+  const isStopped =
+    count !== null && delta > 0 && (isUp ? count + BigInt(delta) > bound : count - BigInt(delta) < bound);
+  if (isStopped) return { reply: 'OUT_OF_BOUNDS', after: undefined };
+  return applyCommand(value, null, { kind: isUp ? 'incr' : 'decr', delta });
 }
 
 /** Whether the item's CAS value, which has not been observed yet, could be `unique`. */
@@ -136,6 +154,8 @@ function supplied(
       return (value) => value.endsWith(input.value);
     case 'prepend':
       return (value) => value.startsWith(input.value);
+    case 'sumup':
+    case 'sumdown':
     case 'incr':
     case 'decr':
       return output?.kind === 'reply' ? output.text : isNumber;
@@ -174,6 +194,9 @@ export function requestText(input: MemcachedInput, exptime = 0): string {
     case 'incr':
     case 'decr':
       return `${kind} ${key} ${input.delta}\r\n`;
+    case 'sumup':
+    case 'sumdown':
+      return `${kind} ${key} ${input.delta} ${exptime} ${input.bound}\r\n`;
     case 'expire':
       throw new RangeError('no client sends this');
   }

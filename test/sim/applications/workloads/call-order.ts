@@ -1,3 +1,4 @@
+import { reasonOf } from '../../../../src/base/errors.ts';
 import type { RaftkvClient, TransactionContext } from '../../../../src/client/main.ts';
 import { counter } from '../../../../src/coordination/main.ts';
 import { type Application, type Outcome, OwnError } from '../application.ts';
@@ -39,6 +40,17 @@ const changed = (state: State, number: number) => written(Math.max(0, number), s
 const plus = (state: State, n: number) => changed(state, (state?.number ?? 0) + n);
 const counted = (state: State, n: number) => [plus(state, n), numberIn(plus(state, n))] as const;
 const added = (state: State, n: number) => state ?? written(n, false);
+
+const BOUNDS = { min: 5, max: 25 };
+/** The result of a call that its bound has stopped. The calls after it must proceed as if it had not been made. */
+const REFUSED = 'refused';
+const asRefusal = (error: unknown) => (reasonOf(error) === 'OUT_OF_BOUNDS' ? REFUSED : Promise.reject(error));
+
+function bounded(state: State, n: number, hasResult: boolean): readonly [State, unknown] {
+  const total = (state?.number ?? 0) + n;
+  if ((n < 0 && total < BOUNDS.min) || (n > 0 && total > BOUNDS.max)) return [state, REFUSED];
+  return [plus(state, n), hasResult ? total : undefined];
+}
 
 const METHODS: Readonly<Record<string, Method>> = {
   get: {
@@ -92,6 +104,14 @@ const METHODS: Readonly<Record<string, Method>> = {
     model: (s) => (s?.version === 0 ? [null, true] : [s, false]),
   },
   incr: { call: ({ store, key, n, signal }) => store.incr(key, n, { signal }).then(Number), model: counted },
+  incrToMax: {
+    call: ({ store, key, n, signal }) => store.incr(key, n, { ...BOUNDS, signal }).then(Number),
+    model: (s, n) => bounded(s, n, true),
+  },
+  decrToMin: {
+    call: ({ store, key, n, signal }) => store.incr(key, -n, { ...BOUNDS, signal }).then(Number),
+    model: (s, n) => bounded(s, -n, true),
+  },
   touch: {
     call: ({ store, key, signal }) => store.touch(key, 1000, undefined, { signal }),
     model: (s) => [s && { ...s, hasTtl: true }, s !== null],
@@ -130,6 +150,13 @@ const METHODS: Readonly<Record<string, Method>> = {
   transactSet: { transact: (tx, { key, n }) => tx.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
   transactSum: { transact: (tx, { key, n }) => tx.sum(key, n), model: (s, n) => [plus(s, n), undefined] },
   transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [plus(s, -n), undefined] },
+  transactNetChange: {
+    transact(tx, { key, n }) {
+      tx.sum(key, -n, { min: BOUNDS.min });
+      tx.sum(key, 10, { max: BOUNDS.max });
+    },
+    model: (s, n) => bounded(s, 10 - n, false),
+  },
   transactSetBesideSum: {
     transact(tx, { key, n, unique }) {
       tx.set(key, `${n}`);
@@ -157,12 +184,18 @@ const METHODS: Readonly<Record<string, Method>> = {
 };
 
 /** The calls on a busy counter, such as the number of open jobs. They must not cost a round trip each. */
-const COUNTER_METHODS = ['transactSum', 'transactSubtract', 'incr', 'get', 'getItem'];
+const COUNTER_METHODS = ['transactSum', 'transactSubtract', 'transactNetChange', 'incr', 'decrToMin', 'get', 'getItem'];
 const COUNTER_BURST_CALLS = 60;
 /** Enough to connect, to create the counter and to start the pipeline. */
 const COUNTER_BURST_ROUND_TRIPS = 4;
 /** The transactions that read nothing, and so have nothing to conflict with. */
-const BLIND_TRANSACTIONS = ['transactSet', 'transactSum', 'transactSubtract', 'transactSetBesideSum'];
+const BLIND_TRANSACTIONS = [
+  'transactSet',
+  'transactSum',
+  'transactSubtract',
+  'transactNetChange',
+  'transactSetBesideSum',
+];
 
 interface Step {
   readonly name: string;
@@ -201,7 +234,7 @@ export function callOrder(stage: Stage): Workload {
         return result;
       };
       steps.push(step);
-      const start = () => method.call?.(args) ?? store.transact(work, { signal });
+      const start = () => (method.call?.(args) ?? store.transact(work, { signal })).catch(asRefusal);
       const call = app.call(`${name} ${key} ${step.n}`, start, { signal: method.call && signal });
       calls.push(call.then((outcome) => (step.outcome = outcome)));
     };

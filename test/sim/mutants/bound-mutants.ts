@@ -1,0 +1,73 @@
+import type { Mutant } from './mutant.ts';
+
+/** Bugs in the bounds of sums: first in the node, then in the client. */
+export const boundMutants: readonly Mutant[] = [
+  {
+    name: 'bound-off-by-one',
+    fault: 'refuses a decrease that ends exactly at its bound',
+    file: 'kv/arithmetic.ts',
+    within: 'crossesBound',
+    find: 'count + delta < bound',
+    replace: 'count + delta <= bound',
+  },
+  {
+    name: 'missing-counter-unbounded',
+    fault: 'ignores the bound of a sum that creates its counter',
+    file: 'kv/classic-commands.ts',
+    within: '#crossesBound',
+    find: "item === undefined ? '0' :",
+    replace: 'item === undefined ? null :',
+  },
+  {
+    name: 'bound-hides-conflict',
+    fault: 'reports a bound although a later command of the transaction has a conflict',
+    file: 'kv/transactions.ts',
+    within: '#validate',
+    find: "if (rejection === 'outOfBounds') outOfBoundsPosition ||= position;",
+    replace: "if (rejection === 'outOfBounds') return { kind: 'refusal', position, reason: rejection };",
+  },
+  {
+    name: 'bound-before-level',
+    fault: 'proposes a sum with a bound before the cluster has reached its level',
+    file: 'server/clients/pipeline.ts',
+    within: '#isAboveLevel',
+    find: 'level >= BOUND_LEVEL',
+    replace: 'level >= 0',
+  },
+  {
+    name: 'bound-lost-in-combined-sums',
+    fault: 'drops the bound of a sum if another sum of the key has none',
+    file: 'client/sums.ts',
+    within: 'combineSums',
+    find: '(a ?? b)',
+    replace: 'b',
+    applications: true,
+  },
+  {
+    name: 'looser-bound-wins',
+    fault: 'keeps the lower min of two sums of a key',
+    file: 'client/sums.ts',
+    within: 'combineSums',
+    find: '(a.min ?? -1n) > (b.min ?? -1n)',
+    replace: '(a.min ?? -1n) < (b.min ?? -1n)',
+    applications: true,
+  },
+  {
+    name: 'bound-lost-after-read',
+    fault: 'ignores the bound of a counter that the transaction also reads',
+    file: 'client/attempt.ts',
+    within: 'checkBounds',
+    find: 'for (const key of this.#knownSums.keys()) this.#judgeKnownSum(key);',
+    replace: '',
+    applications: true,
+  },
+  {
+    name: 'refusal-skips-validation',
+    fault: 'reports the bound of a counter that it has read, although another read is outdated',
+    file: 'client/transaction.ts',
+    within: '#runAttempt',
+    find: 'if (signal?.aborted ||',
+    replace: "if (signal?.aborted || Object(error).reason === 'OUT_OF_BOUNDS' ||",
+    applications: true,
+  },
+];
