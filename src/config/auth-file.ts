@@ -102,7 +102,8 @@ function mayStandFor(entry: Entry, { user, password }: Credential): boolean {
   const { line, problem } = entry;
   if (problem === '' && !line.includes(REPLACEMENT_CHARACTER))
     return entry.user === user && entry.password === password;
-  if (isPlaceholder(entry.user) || isPlaceholder(line)) return true;
+  if (isPlaceholder(line)) return true;
+  if (isPlaceholder(entry.user)) return entry.password === password || isPlaceholder(entry.password);
   // The name alone is not enough, because `bob has left` is a comment that lacks its marker.
   return line.includes(':') ? entry.user.trim() === user : line.startsWith(user) && line.endsWith(password);
 }

@@ -107,7 +107,7 @@ describe('the secrets of a node', () => {
       ['placeholders for passwords', `ada:<no value>\nbob:\${BOB}`, ALL.slice(0, 3)],
       ['empty and padded passwords', 'ada:\nbob: ', ALL.slice(0, 3)],
       ['a placeholder for a login', 'ada:secret\n<no value>', ALL],
-      ['a placeholder for a user', 'ada:secret\n{{ user }}:old', ALL],
+      ['a placeholder for a user', 'ada:secret\n{{ user }}:old', ['ada:secret', 'bob:old']],
       ['only an error message', 'Error: permission denied\n', ALL],
       ['JSON', '{"errors":[]}', ALL],
       ['nothing', ' \n', ALL],
