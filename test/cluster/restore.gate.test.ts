@@ -39,7 +39,10 @@ it('a backup restored on every node serves nowhere, until the operator follows t
   const cluster = await restoreOn([1, 2, 3], 3);
   await Promise.all([1, 2, 3].map((id) => cluster.start(id)));
   for (const id of [1, 2, 3]) await expectWaiting(cluster, id, /was restored.*cluster id.*move the data directories/s);
-  expect(await cluster.command('status')).toMatchObject({ code: 1, stdout: expect.not.stringContaining('lost data') });
+  expect(await cluster.command('status')).toMatchObject({
+    code: 1,
+    stdout: expect.not.stringMatching(/lost data|receives all data/),
+  });
   await expect.poll(() => cluster.lines().join('\n')).toContain('node 1 was restored from a backup');
 
   for (const id of [2, 3]) {

@@ -4,6 +4,7 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { NO_NODE } from '../../raft/state/types.ts';
 import type { ReplicaContext } from '../context.ts';
 import { describeAddressMismatch, describePendingMemberChange } from '../health/health.ts';
+import { ownInvitation } from '../membership/restored-node.ts';
 import type { Loop } from '../node-loop.ts';
 import type { ReplicaStatus } from '../replica.ts';
 import type { Components } from './components.ts';
@@ -52,7 +53,8 @@ export function describeStatus(
     lifecycle: core.eligibility.lifecycle,
     voters,
     learners,
-    memberChange: describePendingMemberChange(configurations.current),
+    // A restored node that waits for its members sends them nothing yet.
+    memberChange: ownInvitation(core) === null ? describePendingMemberChange(configurations.current) : '',
     catchingUp: fetcher.progress || (isAwaitingVotingEligibility(core) ? 'it has no vote yet' : ''),
     snapshotIndex: snapshots.newest?.index ?? 0,
     snapshotBytes: snapshots.newest?.byteLength ?? 0,
