@@ -136,7 +136,8 @@ export function previewValue(value: unknown): string {
   let text: string;
   try {
     // JSON.stringify turns NaN into null, returns undefined for functions, and throws on bigints and cycles.
-    text = typeof value === 'number' ? `${value}` : (JSON.stringify(value) ?? typeof value);
+    text =
+      typeof value === 'number' || typeof value === 'bigint' ? `${value}` : (JSON.stringify(value) ?? typeof value);
   } catch {
     text = typeof value;
   }
