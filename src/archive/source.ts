@@ -15,7 +15,7 @@ export interface Survey {
   /** One line for each of the other nodes, with the reason. */
   readonly failures: readonly string[];
   /** Why no node sent its status, unless that is just an outage. */
-  readonly mistake?: 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'CERTIFICATE_DENIED' | undefined;
+  readonly mistake?: 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'certificateDenied' | undefined;
   /** The leader's wall clock, rounded down to seconds; 0 if no leader responded. */
   readonly leaderTimeMs: number;
 }

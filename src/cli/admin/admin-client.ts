@@ -163,7 +163,7 @@ async function readRejection(response: IncomingMessage): Promise<NodeFailure> {
   // The admin port completes the handshake with any certificate, because health probes have none.
   if (flaw !== null || body.reason === 'OPERATOR_CERTIFICATE_REQUIRED') {
     const error = flaw?.message ?? body.error;
-    return new NodeFailure('CERTIFICATE_DENIED', error, status, { ...body, error, remedy: CERTIFICATE_REMEDY });
+    return new NodeFailure('certificateDenied', error, status, { ...body, error, remedy: CERTIFICATE_REMEDY });
   }
   // Only an admin port lists its paths.
   if (status === 404 && 'paths' in body) {

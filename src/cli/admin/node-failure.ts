@@ -8,7 +8,7 @@ import type { FailureBody } from '../../server/admin/responses.ts';
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
 /** Why a running server is unusable with this configuration. If no node is reached, this decides the error's code. */
-export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'CERTIFICATE_DENIED';
+export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'certificateDenied';
 
 /**
  * `down`: nothing listens at the address. `silent`: there was no valid response, so the request may have taken effect.
@@ -17,8 +17,8 @@ export type Mistake = 'WRONG_CLUSTER' | 'TLS_REFUSED' | 'ACCESS_REFUSED' | 'CERT
 type FailureKind = Mistake | 'down' | 'silent' | 'rejected';
 
 /** Whether a node has denied access, because of the login or the certificate. Both have the code ACCESS_REFUSED. */
-export function isDenied(kind: FailureKind | undefined): kind is 'ACCESS_REFUSED' | 'CERTIFICATE_DENIED' {
-  return kind === 'ACCESS_REFUSED' || kind === 'CERTIFICATE_DENIED';
+export function isDenied(kind: FailureKind | undefined): kind is 'ACCESS_REFUSED' | 'certificateDenied' {
+  return kind === 'ACCESS_REFUSED' || kind === 'certificateDenied';
 }
 
 export const NOT_A_NODE = 'the server is not a raftkv node';
@@ -70,7 +70,7 @@ export function mistakeOf(error: Error): typeof TLS_REFUSED | undefined {
 /** The response of a node that was reached explains more than another node's mistake. */
 export function findMistake(failed: readonly FailedNode[]): Mistake | undefined {
   const kinds = failed.map(({ failure }) => failure.kind);
-  if (kinds.includes('CERTIFICATE_DENIED')) return 'CERTIFICATE_DENIED';
+  if (kinds.includes('certificateDenied')) return 'certificateDenied';
   if (kinds.includes('ACCESS_REFUSED')) return 'ACCESS_REFUSED';
   if (kinds.includes('rejected')) return undefined;
   return kinds.find((kind) => kind === 'WRONG_CLUSTER' || kind === 'TLS_REFUSED');
@@ -101,7 +101,7 @@ const MISTAKES: Readonly<Record<Mistake, Explanation>> = {
     'the admin port denied access',
     'The CLI logs in as the first user in authFile. Check its password, and its grants with `raftkv permissions check`.',
   ],
-  CERTIFICATE_DENIED: ['the admin port denied access', CERTIFICATE_REMEDY],
+  certificateDenied: ['the admin port denied access', CERTIFICATE_REMEDY],
 };
 const OUTAGE: Explanation = [
   'no node can be reached',

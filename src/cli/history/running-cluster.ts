@@ -64,7 +64,7 @@ export function noNodeError({ mistake, failures }: Survey): RaftkvError {
 
 /** The same as a short clause. */
 export function describeNoNode({ mistake }: Survey): string {
-  if (mistake === 'CERTIFICATE_DENIED') return 'the nodes rejected the certificate (`raftkv status` shows why)';
+  if (mistake === 'certificateDenied') return 'the nodes rejected the certificate (`raftkv status` shows why)';
   return mistake === 'ACCESS_REFUSED'
     ? 'the nodes rejected the login (check the password and the grants of the first user in authFile)'
     : 'no node could be reached';
