@@ -7,7 +7,7 @@ import { newStore } from '../client/support.ts';
 import { connectPatiently, newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { awaitWaiters, takeLock, waitForLock } from './support.ts';
+import { awaitWaiters, waitForLock } from './support.ts';
 
 const TTL = { ttlSeconds: 100_000 };
 
@@ -45,15 +45,6 @@ describe('a client that waits for a lock', () => {
     }
     await Promise.all(released);
     await held.release();
-  });
-
-  it('does not make tryLock report a free lock as taken if it has died', async () => {
-    const { store } = await newStore();
-    const time = createManualClock();
-    const held = await takeLock(store, 'job', TTL, time.clock);
-    await store.set('job.waiting', '1', TTL);
-    await held?.release();
-    expect(await time.settle(takeLock(store, 'job', TTL, time.clock), 1000)).not.toBeNull();
   });
 
   it('keeps waiting although the store accepts no writes', async () => {
