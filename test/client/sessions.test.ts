@@ -342,7 +342,6 @@ describe('a session', () => {
 
   it('probes again after a failed `begin`, whatever level the node reports', async () => {
     const { nodes, client } = await newCluster(createManualClock().clock);
-    // On a node of 1.3.4 with full disks, a connection's first `begin` waits for a read, which can fail.
     const { tryHandleLocally } = ConnectionTransaction.prototype;
     const handle = vi.spyOn(ConnectionTransaction.prototype, 'tryHandleLocally');
     onTestFinished(() => handle.mockRestore());

@@ -13,7 +13,6 @@ import {
   type ClusterNotice,
   GREETING,
   GREETING_REPLY,
-  IDENTITY_REQUEST,
   isClusterNotice,
   LOGIN_GREETING,
   type NodeAddress,
@@ -144,8 +143,7 @@ export class Connection<Request> {
   readonly #slowResponseTimer: IdleTimer;
   readonly #handshake: PacedHandshake | undefined;
   #isTcpConnected = false;
-  #state: 'greeting' | 'logging-in' | 'identifying' | 'ready' | 'draining' = 'greeting';
-  #cluster: ClusterIdentity = { name: '', id: '' };
+  #state: 'greeting' | 'logging-in' | 'ready' | 'draining' = 'greeting';
   #clusterNotice: ClusterNotice | null = null;
   /** The pending requests, oldest first, start at `#firstPendingIndex`. */
   #requests: Request[] = [];
@@ -158,7 +156,6 @@ export class Connection<Request> {
   #receivedAtMs: number | null = null;
   #silentSinceMs = 0;
   #mayBeDropped = false;
-  #hasNodeId = false;
   #hasAnswered = false;
   #hasCertificate = false;
   #sentLogin = '';
@@ -412,7 +409,6 @@ export class Connection<Request> {
       if (this.#socket.destroyed) return;
       if (isClusterNotice(reply.line)) this.#handleClusterNotice(parseClusterNotice(reply.line));
       else if (this.#isReady()) this.#handleReply(reply);
-      else if (this.#state === 'identifying') this.#handleStatistic(reply.line);
       else this.#handleGreetingReply(reply.line);
     }
     if (this.#state === 'draining' && !this.#isAwaitingResponse()) this.destroy();
@@ -439,21 +435,14 @@ export class Connection<Request> {
     }
     if (line === 'STORED' && this.#state === 'logging-in') return;
     const match = GREETING_REPLY.exec(line);
-    if (match === null) {
+    // memcached answers the greeting too, but only a node sends a cluster notice before it.
+    if (match === null || this.#clusterNotice === null) {
       this.#handleRejection(line);
       return;
     }
     const [, id = ''] = match;
-    this.#cluster = { name: this.#clusterNotice?.name ?? '', id };
-    if (requiredClusterId && id !== requiredClusterId) {
-      this.fail('the node belongs to another cluster');
-    } else if (this.#clusterNotice === null) {
-      // memcached answers the greeting too.
-      this.#state = 'identifying';
-      this.#socket.write(IDENTITY_REQUEST);
-    } else {
-      this.#becomeReady();
-    }
+    if (requiredClusterId && id !== requiredClusterId) this.fail('the node belongs to another cluster');
+    else this.#becomeReady({ name: this.#clusterNotice.name, id });
   }
 
   #logIn(login: string): void {
@@ -461,27 +450,19 @@ export class Connection<Request> {
     this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
   }
 
-  #handleStatistic(line: string): void {
-    const [word, statistic, name = ''] = line.split(' ');
-    if (word === 'END' && this.#hasNodeId) this.#becomeReady();
-    else if (word !== 'STAT') this.#handleRejection(line);
-    else if (statistic === 'node_id') this.#hasNodeId = true;
-    else if (statistic === 'cluster') this.#cluster = { ...this.#cluster, name };
-  }
-
   #handleRejection(line: string): void {
     const reason = reasonOfReply(line);
     const message = describeReply(line);
     if (reason !== undefined || line.startsWith('SERVER_ERROR')) this.#close('rejected', message, reason);
-    else if (line.startsWith('CLIENT_ERROR') && this.#state !== 'identifying')
+    else if (line.startsWith('CLIENT_ERROR'))
       this.#close(this.#settings.switchLogin?.(this.#sentLogin) ? 'rejected' : 'login-refused', message);
     else this.#close('not-raftkv', `the server is not a raftkv node: it answered ${previewValue(line)}`);
   }
 
-  #becomeReady(): void {
+  #becomeReady(cluster: ClusterIdentity): void {
     this.#state = 'ready';
     this.#greetingTimer.stop();
-    this.#events.onReady(this.#cluster);
+    this.#events.onReady(cluster);
   }
 
   #handleClusterNotice(notice: ClusterNotice): void {

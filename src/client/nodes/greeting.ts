@@ -8,8 +8,6 @@ export const LOGIN_GREETING = 'mn notice cluster login\r\n';
 /** Makes a greeting ask for one of the connections that a node reserves for `raftkv` commands. */
 export const asOperator = (greeting: string): string => greeting.replace('cluster', 'cluster operator');
 export const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
-/** For a server that sends no cluster notice. Only a raftkv node reports a `node_id` here. */
-export const IDENTITY_REQUEST = 'stats raftkv\r\n';
 
 export interface NodeAddress {
   readonly host: string;

@@ -99,7 +99,7 @@ export class Handshake {
 
   /**
    * This costs no round trip, while a later probe would hold up all writes until those in flight have been answered.
-   * The probe is needed because, on a node of 1.3.4 with full disks, a connection's first `begin` can fail.
+   * Without any probe, a node that rejects `begin` would execute the lines of a transaction one by one.
    */
   #probeInAdvance(channel: Channel<Call>): void {
     if (channel.hasTransactions) return;

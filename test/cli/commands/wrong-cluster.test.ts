@@ -185,13 +185,12 @@ const configOf = (clientPorts: readonly number[]) =>
 async function serveNode(...clusters: string[]) {
   const requests: string[] = [];
   let cluster = 'unchecked';
+  const nextCluster = () => (cluster = clusters.shift() ?? cluster);
   const port = await serveScript((line) => {
     if (line === 'version') return 'VERSION 1.6.45\r\n';
+    if (line.startsWith('mn notice cluster')) return `CLUSTER name=${nextCluster()}\r\nMN\r\n`;
     if (line.startsWith('mn')) return 'MN\r\n';
-    if (line === 'stats raftkv') {
-      cluster = clusters.shift() ?? cluster;
-      return `STAT cluster ${cluster}\r\nSTAT node_id 1\r\nEND\r\n`;
-    }
+    if (line === 'stats raftkv') return `STAT cluster ${nextCluster()}\r\nSTAT node_id 1\r\nEND\r\n`;
     requests.push(cluster);
     return 'VA 5 f0 t-1 c1\r\nhello\r\n';
   });

@@ -8,11 +8,7 @@ class Member extends ScriptedNode {
   id = 'aaaa';
   index = 1;
   members = [1, 2, 3];
-  version: 'current' | '0.3.0' | 'memcached' = 'current';
-
-  get calls(): string[] {
-    return this.requests.filter((request) => !request.startsWith('stats'));
-  }
+  server: 'raftkv' | 'memcached' = 'raftkv';
 
   get #notice(): string {
     return `CLUSTER name=${this.name} id=${this.id} index=${this.index} members=${this.members.map((port) => `node:${port}`)}\r\n`;
@@ -25,10 +21,9 @@ class Member extends ScriptedNode {
 
   override replyTo(request: string): string | null {
     if (this.state !== 'up') return super.replyTo(request);
-    if (this.version === 'memcached') return request.startsWith('mn') ? 'MN' : 'ERROR';
-    if (request.startsWith('stats raftkv')) return `STAT node_id 1\r\nSTAT cluster ${this.name}\r\nEND`;
+    if (this.server === 'memcached') return request.startsWith('mn') ? 'MN' : 'ERROR';
     if (!request.startsWith('mn notice')) return super.replyTo(request);
-    return `${this.version === 'current' ? this.#notice : ''}MN ${this.id}`.trim();
+    return `${this.#notice}MN ${this.id}`.trim();
   }
 }
 
@@ -54,7 +49,7 @@ describe('member discovery', () => {
     expect(nodes[2].dials).toBe(0);
     nodes[3].state = 'down';
     await call();
-    expect(nodes[2].calls).toHaveLength(1);
+    expect(nodes[2].requests).toHaveLength(1);
   });
 
   it.each([
@@ -96,7 +91,7 @@ describe('member discovery', () => {
     await call();
     nodes[2].state = 'down';
     await call();
-    expect(nodes[4].calls).toHaveLength(1);
+    expect(nodes[4].requests).toHaveLength(1);
   });
 
   it('does not wait for the machines of removed members', async () => {
@@ -116,30 +111,29 @@ describe('member discovery', () => {
   });
 });
 
-describe.each(['current', '0.3.0'] as const)('a client of %s nodes', (version) => {
+describe('a client', () => {
   it.each<[string, Partial<Member>]>([
     ['a cluster with another name', { name: 'other', id: 'bbbb' }],
     ['a node that has joined no cluster', { id: '' }],
-    ['an old node that reports neither name nor id', { name: '', id: '' }],
-    ['memcached', { version: 'memcached' }],
+    ['memcached', { server: 'memcached' }],
   ])('sends no call to %s, and returns to its own cluster', async (_, stranger) => {
-    const { nodes, call, events } = await connectTo([1, 2], { version, members: [1, 2] });
+    const { nodes, call, events } = await connectTo([1, 2], { members: [1, 2] });
     Object.assign(nodes[2], stranger);
     nodes[1].state = 'down';
     await expect(call()).rejects.toMatchObject(NOT_DONE);
     nodes[1].state = 'up';
     await call();
-    expect(nodes[2].calls).toEqual([]);
-    expect(events.includes('error CONFIG_INVALID')).toBe(stranger.name === 'other' || stranger.version === 'memcached');
+    expect(nodes[2].requests).toEqual([]);
+    expect(events.includes('error CONFIG_INVALID')).toBe(stranger.name === 'other' || stranger.server === 'memcached');
   });
 
   it('follows a restore only once no node of the known id responds, however slowly, and reports it', async () => {
-    const { nodes, call, restores } = await connectTo([1, 2], { version, members: [1, 2] });
+    const { nodes, call, restores } = await connectTo([1, 2], { members: [1, 2] });
     nodes[2].id = 'bbbb';
     nodes[1].roundTripMs = 1_000;
     nodes[1].disconnect();
     await call();
-    expect([nodes[2].calls, restores]).toEqual([[], []]);
+    expect([nodes[2].requests, restores]).toEqual([[], []]);
     nodes[1].state = 'frozen';
     await call();
     expect(restores).toEqual(['node:2 aaaa bbbb']);
@@ -154,7 +148,7 @@ describe('a reused address', () => {
     nodes[1].state = state;
     nodes[1].disconnect();
     await expect(call()).rejects.toThrow();
-    expect([nodes[2].calls, restores]).toEqual([[], []]);
+    expect([nodes[2].requests, restores]).toEqual([[], []]);
   });
 
   it('is not taken for a restore if it was only learned', async () => {
@@ -173,6 +167,6 @@ describe('a reused address', () => {
     await run(1_000);
     nodes[1].state = 'up';
     await timeOf(reading);
-    expect(nodes[1].calls.length).toBeGreaterThan(1);
+    expect(nodes[1].requests.length).toBeGreaterThan(1);
   });
 });

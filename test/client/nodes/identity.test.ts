@@ -65,20 +65,12 @@ describe.each(Object.entries(FOREIGN_SERVERS))('a client whose list includes %s'
     await client.set('a', 'x');
     expect((await client.follow('a')).items.size).toBe(1);
     expect(await clientOf([node.port]).client.get('a')).toBe('x');
-    expect(foreign.received.filter((line) => !/^(mn notice|stats raftkv)/.test(line))).toEqual([]);
+    expect(foreign.received.filter((line) => !line.startsWith('mn notice'))).toEqual([]);
     const message = expect.stringContaining(`${foreign.port}: the server is not a raftkv node`);
     await expect
       .poll(() => errors, PATIENCE)
       .toContainEqual(expect.objectContaining({ code: 'CONFIG_INVALID', message }));
   });
-});
-
-it('uses a node of version 0.1.0, which differs from memcached only in its statistics', async () => {
-  const replies: Record<string, string> = { mn: 'MN', stats: 'STAT node_id 1\r\nEND', mg: 'EN', get: 'END' };
-  const { port, received } = await serveLines((line) => replies[line.split(' ')[0] ?? ''] ?? 'ERROR');
-  const { client } = clientOf([port]);
-  expect([await client.get('a'), await client.get('b')]).toEqual([null, null]);
-  expect(received.filter((line) => line.startsWith('stats'))).toHaveLength(1);
 });
 
 it('uses only the cluster that the application has named, even if the list starts with another one', async () => {

@@ -24,6 +24,7 @@ describe('raftkv cli', () => {
     const port = await serveScript((line) => {
       if (line.startsWith('stats')) return 'STAT node_id 1\r\nSTAT cluster demo\r\nEND\r\n';
       if (line === 'x') return '';
+      if (line.startsWith('mn notice cluster')) return 'CLUSTER name=demo\r\nMN\r\n';
       return line.startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n';
     });
     const config = writeConfig(port);

@@ -272,7 +272,7 @@ describe('the exit code of raftkv cli', () => {
 
   it('exits with 76 if the response to a write is lost', { tags: 'long' }, async () => {
     const port = await serveScriptedNode((line, socket) => {
-      if (line.startsWith('mn')) return 'MN\r\n';
+      if (line.startsWith('mn')) return 'CLUSTER name=\r\nMN\r\n';
       if (!/^(md|delete) /.test(line)) return 'ERROR\r\n';
       socket.destroy();
       return '';
