@@ -1,14 +1,12 @@
 /** The scenarios of exposed-ports.gate.test.ts. This process runs in new network, mount and process namespaces. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { connect } from '../../src/library/main.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const BIN = join(ROOT, 'bin/raftkv.js');
-const HOSTS = ['192.0.2.1', '192.0.2.2', '192.0.2.3'];
+const HOST = '192.0.2.1';
 const PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
 const LAUNCHERS = {
   node: [BIN, 'node', '--id', '1'],
@@ -27,7 +25,7 @@ const LAUNCHERS = {
 const [scenario = '', directory = '', argument = ''] = process.argv.slice(2);
 process.chdir(directory);
 execFileSync('ip', ['link', 'set', 'lo', 'up']);
-for (const host of HOSTS) execFileSync('ip', ['address', 'add', `${host}/32`, 'dev', 'lo']);
+execFileSync('ip', ['address', 'add', `${HOST}/32`, 'dev', 'lo']);
 
 const writeConfig = (settings: object) => writeFileSync('cluster.json', JSON.stringify({ cluster: 'a', ...settings }));
 
@@ -64,9 +62,9 @@ interface Changes {
 }
 
 async function startEach(configurations: [string, Changes][]) {
-  mountHostsFile(`${HOSTS[0]} db-1 localhost\n127.0.1.1 laptop\n`);
+  mountHostsFile(`${HOST} db-1 localhost\n127.0.1.1 laptop\n`);
   writeFileSync('users.txt', 'ada:secret\n', { mode: 0o600 });
-  const base = { id: 1, host: HOSTS[0], ...PORTS, httpPort: 15_211 };
+  const base = { id: 1, host: HOST, ...PORTS, httpPort: 15_211 };
   writeConfig({ nodes: [base] });
   execFileSync(process.execPath, [BIN, 'certs']);
   const outcomes: Record<string, object> = {};
@@ -100,7 +98,7 @@ async function moveNameDuringStart() {
   const { exit } = await launch(LAUNCHERS.node, undefined, (text) => {
     if (!hasMoved && text.includes('waiting for the name late')) {
       hasMoved = true;
-      writeFileSync('hosts', `${HOSTS[0]} laptop\n127.0.1.1 late\n`);
+      writeFileSync('hosts', `${HOST} laptop\n127.0.1.1 late\n`);
     }
     return false;
   });
@@ -120,61 +118,11 @@ async function startWithIpv6Names(listenHost: string) {
   return (await Promise.all([1, 2].map(start))).map(({ text }) => text);
 }
 
-const WRITERS = 8;
-const WRITES_PER_STEP = 200;
-
-function describeFiles(folder: string): string {
-  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
-  return names.map((name) => `${name} ${statSync(join(folder, name)).mtimeMs}`).join('\n');
-}
-
-async function upgrade(releasedBin: string) {
-  writeConfig({ nodes: HOSTS.map((host, i) => ({ id: i + 1, host, ...PORTS })) });
-  const start = (bin: string, id: number, trusts?: string) => launch([bin, 'node', '--id', `${id}`], trusts);
-  const nodes = await Promise.all([1, 2, 3].map((id) => start(releasedBin, id, 'true')));
-  const store = connect({ nodes: HOSTS.map((host) => `${host}:${PORTS.clientPort}`), timeoutMs: 60_000 });
-  await store.set('counter', '0');
-  const failures: string[] = [];
-  let acknowledged = 0;
-  let isDone = false;
-  const writers = Array.from({ length: WRITERS }, async () => {
-    while (!isDone && failures.length === 0) {
-      await store.incr('counter').then(
-        () => acknowledged++,
-        (error) => failures.push(String(error)),
-      );
-    }
-  });
-  const serveWrites = async () => {
-    const goal = acknowledged + WRITES_PER_STEP;
-    while (acknowledged < goal && failures.length === 0) await sleep(10);
-  };
-
-  await serveWrites();
-  await nodes[0]?.stop();
-  const before = describeFiles('data/node-1');
-  const refused = await start(BIN, 1);
-  await serveWrites();
-  const isDataUnchanged = describeFiles('data/node-1') === before;
-  await refused.stop();
-  for (const [i, node] of nodes.entries()) {
-    await node.stop();
-    const { exit, text } = await start(BIN, i + 1, 'true');
-    if (exit !== null) failures.push(text);
-    await serveWrites();
-  }
-  isDone = true;
-  await Promise.all(writers);
-  const counter = Number(await store.get('counter'));
-  return { exitWithoutVariable: refused.exit, isDataUnchanged, failures, acknowledged, counter };
-}
-
 const SCENARIOS: Record<string, () => Promise<unknown>> = {
   start: () => startEach(JSON.parse(argument)),
   localhost: () => startOnLocalhost(argument),
   move: moveNameDuringStart,
   ipv6: () => startWithIpv6Names(argument),
-  upgrade: () => upgrade(argument),
 };
 const result = await SCENARIOS[scenario]?.();
 // The nodes end with the namespace.

@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { builtRelease } from '../support/build-commit.ts';
 import { findUnshareOptions, scenarioRunner } from '../support/namespaces.ts';
 
 /** Nodes on network addresses, in a network namespace of their own (exposed-ports-world.ts). */
@@ -87,11 +86,5 @@ describe.skipIf(UNSHARE === undefined)('ports on a network (needs network namesp
       expect.stringContaining('"serving"'),
       expect.stringContaining('"serving"'),
     ]);
-  });
-
-  it('let a cluster of 1.3.4 upgrade node by node with the variable, and keep serving without it', async () => {
-    const result = await run('upgrade', join(await builtRelease('1.3.4'), 'bin/raftkv.js'));
-    expect(result).toMatchObject({ exitWithoutVariable: 1, isDataUnchanged: true, failures: [] });
-    expect(result.counter).toBe(result.acknowledged);
   });
 });

@@ -4,7 +4,7 @@ import { LAST_RELEASE } from '../../support/releases.ts';
 import { bundleRelease } from '../release-bundle.ts';
 
 /** The releases that a client must keep up with. The fixed one shows a drift that is too slow to see in one release. */
-export const REFERENCES: readonly string[] = [...new Set(['1.3.4', LAST_RELEASE.version])];
+export const REFERENCES: readonly string[] = [...new Set(['2.0.0', LAST_RELEASE.version])];
 
 /** Returns the path of each client's bundle in `folder`, and creates those that are not there yet. */
 export async function bundleLibraries(names: readonly string[], folder: string): Promise<string[]> {
