@@ -11,11 +11,12 @@ import { bundleFleetBuilds } from '../fleets/builds.ts';
 import { writeMixedProject } from '../mixed-project.ts';
 import { CURRENT } from '../release-bundle.ts';
 import { temporaryFolder } from '../temporary-folder.ts';
-import { outputOf, runUnitTests } from '../unit-tests.ts';
+import { runUnitTests } from '../unit-tests.ts';
 import { runSeeds } from '../workers.ts';
 import { allMutants, changesOf, patched } from './all-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
+import { typeErrorsIn } from './type-check.ts';
 
 /**
  * npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J]
@@ -111,7 +112,12 @@ async function hunt(mutant: Mutant, copy: string): Promise<Finding> {
 type Outcome = Omit<Finding, 'mutant'>;
 
 async function tryOut(mutant: Mutant, folder: string): Promise<Outcome> {
-  await checkTypes(mutant, folder);
+  // The simulator would report the crash on a name that no longer exists as a detection.
+  const errors = await typeErrorsIn(
+    folder,
+    changesOf(mutant).map(({ file }) => file),
+  );
+  if (errors !== '') throw new Error(`not valid TypeScript:\n${errors}`);
   if (mutant.finding !== undefined) return foundByFinding(mutant.finding, folder);
   return mutant.test === undefined ? firstViolation(folder, seedsFor(mutant), mutant) : foundBy(mutant.test, folder);
 }
@@ -126,24 +132,6 @@ function recordSeed(mutant: Mutant, seed: number): void {
   knownSeeds[mutant.name] = seed;
   mkdirSync(dirname(KNOWN_SEEDS_FILE), { recursive: true });
   writeFileSync(KNOWN_SEEDS_FILE, JSON.stringify(knownSeeds));
-}
-
-/**
- * Throws if the mutant refers to names that no longer exist. The simulator would report the resulting crash as a
- * detection.
- */
-async function checkTypes(mutant: Mutant, folder: string): Promise<void> {
-  // A planted bug may leave unreachable or unused code behind.
-  const allowed = ['--allowUnreachableCode', 'true', '--noUnusedLocals', 'false', '--noUnusedParameters', 'false'];
-  // Checking only the changed files and their imports is much faster than checking the project.
-  const files = changesOf(mutant).map(({ file }) => `src/${file}`);
-  writeFileSync(
-    join(folder, 'mutant.json'),
-    JSON.stringify({ extends: './tsconfig.json', exclude: [], include: files }),
-  );
-  const tsc = join(root, 'node_modules/typescript/bin/tsc');
-  const output = await outputOf([tsc, '--noEmit', '-p', 'mutant.json', ...allowed], folder);
-  if (output !== '') throw new Error(`not valid TypeScript:\n${output}`);
 }
 
 /** Runs a unit test to see whether it detects the mutant. A detection counts as one seed. */
