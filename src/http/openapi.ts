@@ -77,6 +77,10 @@ const BODY_CONTENT_BY_TYPE = {
       read: arraySchema(stringSchema('A key prefix that the caller may read. The empty one covers all keys.')),
       write: arraySchema(stringSchema('A key prefix that the caller may also write.')),
     }),
+    itemBytesMax: {
+      type: 'integer',
+      description: "The node's limit for an item: its key, its value and their overhead.",
+    },
   }),
   page: { 'text/html': { schema: { type: 'string' } } },
   transaction: jsonObjectContent({

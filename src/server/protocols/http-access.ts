@@ -34,6 +34,8 @@ const LOGIN_REQUIRED = errorReply({
   fields: LOGIN_CHALLENGE,
 });
 const LOGIN_WRONG = errorReply({ status: 401, ...WRONG_LOGIN, fields: LOGIN_CHALLENGE });
+/** For the data page (page/store/login.ts), which learns of a refusal only if the browser opens no login prompt. */
+const LOGIN_WRONG_WITHOUT_PROMPT = errorReply({ status: 401, ...WRONG_LOGIN });
 
 /**
  * Checks the origin, the host and the password of each request. Requests from web pages are accepted only from the
@@ -65,7 +67,8 @@ export function createAccessGuard(
     counters.auth_errors++;
     if (header === undefined) return LOGIN_REQUIRED;
     const login = parseBasicAuth(header);
-    return new FailedLogin(login?.user ?? '', login === null ? LOGIN_REQUIRED : LOGIN_WRONG);
+    const wrong = fields.has('raftkv-no-prompt') ? LOGIN_WRONG_WITHOUT_PROMPT : LOGIN_WRONG;
+    return new FailedLogin(login?.user ?? '', login === null ? LOGIN_REQUIRED : wrong);
   };
   return { originOf, check };
 }
@@ -75,6 +78,7 @@ export function whoamiReply(
   { fields }: RequestHead,
   { name, id }: OwnCluster,
   credentials: Credentials | null,
+  itemBytesMax: number,
 ): Buffer {
   const user = credentials && authenticateHeader(fields.get('authorization'), credentials);
   if (credentials !== null && user === null) return LOGIN_WRONG;
@@ -82,7 +86,7 @@ export function whoamiReply(
   const prefixesFor = (access: 'read' | 'write') =>
     user?.grants?.isEnforced ? user.grants[access].prefixes.map(String) : [''];
   const grants = { read: prefixesFor('read'), write: prefixesFor('write') };
-  return jsonReply(200, { cluster: { name, id }, user: user?.name ?? null, grants });
+  return jsonReply(200, { cluster: { name, id }, user: user?.name ?? null, grants, itemBytesMax });
 }
 
 /**

@@ -38,7 +38,7 @@ export function createProtocols(
   if (httpAccess.readDataPage) httpPort.parser.dataPage = dataPageResponder(httpAccess.readDataPage);
   const cluster = ownClusterOf(sources);
   httpPort.parser.cluster = cluster;
-  httpPort.parser.whoami = (head) => whoamiReply(head, cluster, credentials);
+  httpPort.parser.whoami = (head) => whoamiReply(head, cluster, credentials, limits.itemBytesMax);
   warnOfIdempotencyKeys(httpPort.parser, log);
   return { clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)), httpPort };
 }

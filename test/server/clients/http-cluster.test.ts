@@ -84,5 +84,6 @@ it.each([
     cluster: { name: 'live', id: replica.clusterId },
     user,
     grants: { read, write },
+    itemBytesMax: 1024 * 1024,
   });
 });

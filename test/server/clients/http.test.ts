@@ -587,6 +587,13 @@ describe('access over HTTP', () => {
     expect((await client.rest()).match(/HTTP\/1.1 \d+/g)).toEqual(['HTTP/1.1 404', 'HTTP/1.1 401']);
   });
 
+  it('refuses a wrong password without a challenge if the request asks for no prompt', async () => {
+    const { ask } = await serveHttp({ credentials: createCredentials([{ user: 'ada', password: 'lovelace' }]) });
+    const authorization = `Basic ${btoa('ada:outdated')}`;
+    const { status, headers } = await ask('GET /whoami', { headers: { authorization, 'raftkv-no-prompt': '1' } });
+    expect({ status, challenge: headers['www-authenticate'] }).toEqual({ status: 401, challenge: undefined });
+  });
+
   it('times out for a client that never completes its headers', async () => {
     const { port } = await serveHttp({}, new FakeReplica(), { loginMsMax: 50 });
     const client = await newClient(port);
