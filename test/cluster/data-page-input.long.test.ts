@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHROMIUM, hasBrowser } from '../support/browser.ts';
+import { basicAuth } from '../support/users.ts';
 import { type DataSite, field, follow, lockValue, press, see, startDataSite, textOf } from './data-page.ts';
 
 /** Double clicks, buttons that move, Enter and dropped files: input that must not write what the user did not mean. */
@@ -38,13 +39,34 @@ const doubleClick = (target: Locator, between: () => Promise<unknown>) => clickR
 const stopClock = (page: Page) => page.evaluate('{ const nowMs = performance.now(); performance.now = () => nowMs; }');
 const resumeClock = (page: Page) => page.evaluate('delete performance.now');
 
+/** Unlike a locator's click, this does not wait for the button to accept clicks. */
+async function clickAtOnce(target: Locator) {
+  const { x, y } = await centerOf(target);
+  await target.page().mouse.click(x, y);
+}
+
+const looksDisabled = (target: Locator) =>
+  target.evaluate((element) => Number(element.ownerDocument.defaultView?.getComputedStyle(element).opacity) < 1);
+
+type Box = Awaited<ReturnType<Locator['boundingBox']>>;
+
+function overlap(one: Box, other: Box): boolean {
+  if (!one || !other) throw new Error('The element is not visible');
+  const isBefore = (a: typeof one, b: typeof one) => a.x + a.width <= b.x || a.y + a.height <= b.y;
+  return !isBefore(one, other) && !isBefore(other, one);
+}
+
+const PHONE = { width: 390, height: 844 };
+const LAPTOP = { width: 1280, height: 720 };
+const LONG_KEY = 'shop:customers:europe:germany:berlin:cart:10042';
+
 /** Clicks where the button is, as a user who aimed at something else would, and expects the page to start no write. */
 async function expectStrayClickIgnored(target: Locator) {
   const page = target.page();
   await target.scrollIntoViewIfNeeded();
-  const { x, y } = await centerOf(target);
   const status = await page.getByRole('status').last().textContent();
-  await page.mouse.click(x, y);
+  expect(await looksDisabled(target)).toBe(true);
+  await clickAtOnce(target);
   expect(await page.getByRole('status').last().textContent()).toBe(status);
 }
 
@@ -64,8 +86,7 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
     return { page, key };
   }
 
-  async function openNew() {
-    const key = `new${++names}`;
+  async function openNew(key = `new${++names}`) {
     const page = await site.open('');
     await follow(page, 'New item');
     await field(page, 'Key').fill(key);
@@ -162,36 +183,190 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await see(page, /^Saved/);
     });
 
-    it('ignores a click when it has just taken the place of Stop waiting or Dismiss', async () => {
+    it('ignores a click when a response has just brought it, and is not where Stop waiting was', async () => {
       const { page, key } = await open('first');
       await field(page).fill('second');
       await page.route('**/transactions?*', (route) => route.abort());
       await press(page, 'Save');
-      await see(page, 'Stop waiting');
+      const stopWaiting = await button(page, 'Stop waiting').boundingBox();
       await stopClock(page);
       await page.unrouteAll();
+      expect(overlap(stopWaiting, await button(page, 'Undo').boundingBox())).toBe(false);
       await expectStrayClickIgnored(button(page, 'Undo'));
-      await resumeClock(page);
-      await button(page, 'Undo').click({ trial: true });
-      await stopClock(page);
-      await press(page, 'Dismiss');
-      await expectStrayClickIgnored(page.getByRole('button', { name: 'Undo' }));
       expect((await site.get(key))?.value).toBe('second');
+    });
+
+    it.each([LAPTOP, PHONE])('does not take the place of Dismiss, at $width px', async (size) => {
+      const { page, key } = await openNew();
+      await page.setViewportSize(size);
+      await press(page, 'Create');
+      await page.getByRole('heading', { name: key }).waitFor();
+      const [dismiss, { x, y }] = [
+        await button(page, 'Dismiss').boundingBox(),
+        await centerOf(button(page, 'Dismiss')),
+      ];
+      await page.mouse.click(x, y);
+      const undo = page.getByRole('button', { name: key });
+      await undo.click({ trial: true });
+      expect(overlap(dismiss, await undo.boundingBox())).toBe(false);
+      await page.mouse.click(x, y);
+      expect(await page.getByRole('status').textContent()).toBe('');
+      expect(await site.get(key)).toBeDefined();
+    });
+
+    it.each([LAPTOP, PHONE])('does not take the place of Create or Save, at $width px', async (size) => {
+      const { page, key } = await openNew();
+      await page.setViewportSize(size);
+      async function isReplaced(clicked: string, by: string) {
+        await button(page, clicked).click({ trial: true });
+        const box = await button(page, clicked).boundingBox();
+        await press(page, clicked);
+        return overlap(box, await page.getByRole('button', { name: by }).boundingBox());
+      }
+      const afterCreate = await isReplaced('Create', 'Undo');
+      await page.getByRole('heading', { name: key }).waitFor();
+      await field(page).fill('mine');
+      // Without polls, only the save finds the conflict.
+      await page.evaluate('requestAnimationFrame = () => 0');
+      await site.set(key, 'theirs');
+      const afterConflict = await isReplaced('Save', 'Overwrite');
+      expect({ afterCreate, afterConflict }).toEqual({ afterCreate: false, afterConflict: false });
     });
 
     it.each([
       ['Delete', 'Delete item', 'value', {}],
       ['Break', 'Break lock', lockValue('holder'), { ttl: 3600 }],
-    ])('ignores a click when %s has just opened its dialog', async (opener, action, value, fields) => {
+    ])('accepts a click at once when %s has opened its dialog', async (opener, action, value, fields) => {
       const key = `shop:${++names}`;
       await site.set(key, value, fields);
       const page = await site.open(`#key=${key}`);
       await stopClock(page);
       await press(page, opener);
-      await expectStrayClickIgnored(button(page, action));
-      await resumeClock(page);
-      await press(page, action);
+      await clickAtOnce(button(page, action));
       await expect.poll(() => site.get(key)).toBeUndefined();
+    });
+
+    it('accepts a click at once when typing has moved it', async () => {
+      await site.set(LONG_KEY, 'a');
+      const page = await site.open(`#key=${LONG_KEY}`);
+      await page.setViewportSize(PHONE);
+      await field(page).press('b');
+      await press(page, 'Save');
+      await see(page, /^Saved/);
+      await stopClock(page);
+      await field(page).fill('c');
+      await clickAtOnce(button(page, 'Save'));
+      await expect.poll(async () => (await site.get(LONG_KEY))?.value).toBe('c');
+    });
+
+    it('is not where Break was, for any row of the locks', async () => {
+      for (let i = 10; i < 22; i++) await site.set(`rows:${i}`, lockValue('holder'), { ttl: 3600 });
+      const page = await site.open('#view=locks&prefix=rows:');
+      await page.setViewportSize({ width: 560, height: 844 });
+      await see(page, '12 shown');
+      for (const opener of (await button(page, 'Break').all()).slice(2, 6)) {
+        await opener.click();
+        expect(overlap(await opener.boundingBox(), await button(page, 'Break lock').boundingBox())).toBe(false);
+        await page.keyboard.press('Escape');
+      }
+    });
+
+    it('is not where Delete item was, when the deletion needs a second confirmation', async () => {
+      const { page, key } = await open('first');
+      await press(page, 'Delete');
+      await site.set(key, 'theirs');
+      const first = await button(page, 'Delete item').boundingBox();
+      await press(page, 'Delete item');
+      expect(overlap(first, await button(page, 'Delete anyway').boundingBox())).toBe(false);
+      await press(page, 'Delete anyway');
+      await see(page, /^Deleted/);
+    });
+
+    it.each([LAPTOP, PHONE])('says that Undo deletes a new item, with its whole key, at $width px', async (size) => {
+      const { page, key } = await openNew(`${LONG_KEY}:${size.width}`);
+      await page.setViewportSize(size);
+      await press(page, 'Create');
+      await page.getByRole('heading', { name: key }).waitFor();
+      const undo = page.getByRole('button', { name: /^Undo/ });
+      const labels = [await undo.textContent()];
+      await field(page).press('x');
+      labels.push(await undo.textContent());
+      const isCutOff = await undo.evaluate((element) => element.scrollWidth > element.clientWidth);
+      expect({ labels, isCutOff }).toEqual({ labels: ['Undo and delete', `Undo and delete ${key}`], isCutOff: false });
+      await undo.click();
+      await expect.poll(() => site.get(key)).toBeUndefined();
+    });
+
+    it('does nothing while it is grayed out', async () => {
+      const { page, key } = await open('first');
+      await field(page).fill('second');
+      await press(page, 'Save');
+      await see(page, /^Saved/);
+      await page.locator('[type=submit][data-steady]').waitFor();
+      await clickAtOnce(button(page, 'Save'));
+      await page.keyboard.press('Control+Enter');
+      expect(await page.getByRole('status').textContent()).toBe(`Saved ${key}.`);
+    });
+  });
+
+  describe('a save', () => {
+    /** Gives up on a write, which reaches the node afterwards. No poll can tell the page about it. */
+    async function abandon(page: Page, action: string) {
+      await page.route('**/transactions?*', (route) => route.abort());
+      const sent = page.waitForRequest('**/transactions?*');
+      await press(page, action);
+      await press(page, 'Stop waiting');
+      await see(page, 'The outcome is unknown');
+      await page.evaluate('requestAnimationFrame = () => 0');
+      await page.unrouteAll();
+      const request = await sent;
+      await page.route('**/transactions?*', async (route) => {
+        await site.api.post(request.url(), { data: request.postData(), headers: basicAuth('ops') });
+        await route.continue();
+      });
+    }
+
+    it.each(['Create', 'Save'])('is recognized when %s is clicked again after Stop waiting', async (action) => {
+      const { page, key } = await (action === 'Create' ? openNew() : open('first'));
+      await field(page).fill('mine');
+      await abandon(page, action);
+      await page.evaluate(`{
+        const status = document.querySelector('[role=status]');
+        window.said = [];
+        const observer = new MutationObserver(() => said.push(status.textContent));
+        observer.observe(status, { subtree: true, childList: true, characterData: true });
+      }`);
+      await press(page, action);
+      await see(page, /now has the edit|Nothing was changed/);
+      expect(await page.evaluate('said.join()')).not.toContain('Nothing was changed');
+      await page.getByRole('heading', { name: key }).waitFor();
+      expect(await page.getByText(/Discard edit|Unsaved edits/).count()).toBe(0);
+    });
+
+    it('works with Ctrl+Enter after Esc has moved the focus to the list', async () => {
+      const { page, key } = await open('first');
+      await page.getByTitle(key, { exact: true }).waitFor();
+      await field(page).fill('second');
+      for (const name of ['Escape', 'Control+Enter']) await page.keyboard.press(name);
+      await see(page, /^Saved/);
+      expect(page.context().pages()).toHaveLength(1);
+    });
+
+    it.each([1_100_000, 2_000_000])('of %i bytes is refused with its size and the limit', async (bytes) => {
+      const { page, key } = await open('x'.repeat(1_000_000));
+      await field(page).press('Control+End');
+      await page.keyboard.insertText('x'.repeat(bytes - 1_000_000));
+      await page.keyboard.press('Control+Enter');
+      await see(page, /Nothing was changed|not confirmed|refused/);
+      const numbers = [bytes, 2 ** 20 - 59 - key.length].map((number) => number.toLocaleString('en-US'));
+      expect(await page.getByRole('status').textContent()).toMatch(new RegExp(numbers.join('.*')));
+    });
+
+    it('names a key that looks like a command as it is', async () => {
+      const { page, key } = await openNew('`raftkv undo`');
+      await press(page, 'Create');
+      await see(page, /^Saved/);
+      expect(await page.getByRole('status').textContent()).toBe(`Saved ${key}.`);
     });
   });
 
@@ -207,9 +382,8 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
     it('can be undone after Create in the untouched form', async () => {
       const { page, key } = await openDeleted();
       await button(page, 'Create').press('Enter');
-      await see(page, /^(Saved|Nothing was changed)/);
-      expect(await site.get(key)).toBeUndefined();
-      await press(page, `Undo deleting ${key}`);
+      expect(await page.getByRole('status').textContent()).toBe(`Deleted ${key}.`);
+      await press(page, 'Undo');
       await see(page, /^Undid/);
       expect((await site.get(key))?.value).toBe('precious');
     });
@@ -230,11 +404,15 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
     });
   });
 
-  it('stores nothing from an untouched form for a new item', async () => {
-    const page = await site.open('#view=new&prefix=untouched:');
-    await button(page, 'Create').press('Enter');
+  it("does not take a folder's name as the key of a new item, unless it is typed", async () => {
+    const page = await site.open('#prefix=d:');
+    await follow(page, 'New item');
+    await field(page).fill('value');
+    await press(page, 'Create');
     await see(page, /^(Saved|Nothing was changed)/);
-    expect(await site.get('untouched:')).toBeUndefined();
+    expect(await site.get('d:')).toBeUndefined();
+    for (const key of ['End', 'Backspace', ':', 'Enter']) await field(page, 'Key').press(key);
+    await see(page, 'Saved d:.');
   });
 
   describe('Enter in a new item', () => {

@@ -26,6 +26,8 @@ async function checkLayout(page: Page, name: string) {
     expect(await page.evaluate('document.documentElement.scrollWidth'), name).toBe(width);
     for (const colorScheme of wantsScreenshots ? THEMES : []) {
       await page.emulateMedia({ colorScheme });
+      // A button that has just moved looks disabled for half a second.
+      await page.waitForTimeout(700);
       await page.screenshot({ path: `build/pictures/data-${name}-${width}-${colorScheme}.png` });
     }
   }

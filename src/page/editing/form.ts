@@ -7,7 +7,7 @@ import { fieldsIn, isLock, withFields } from './versions.ts';
 /** How the form of one item reacts to typing, and to new versions of that item. */
 
 /** The limits of the HTTP API, whose own modules need Node.js. */
-export const LIMITS = { keyBytes: 250, ttlSeconds: 1e10, flags: 0xffff_ffff };
+export const LIMITS = { keyBytes: 250, ttlSeconds: 1e10, flags: 0xffff_ffff, itemOverheadBytes: 59 };
 
 export const EMPTY_FORM: Form = {
   stored: undefined,
@@ -71,7 +71,7 @@ export function afterSave(form: Form, save: Save, result: Item): Form {
 
 export function parseForm(formKey: string, { base, draft, stored }: Form, accepted: Save['accepted']): Save | Obstacle {
   const { value, ttl, flags } = draft;
-  if (formKey === NEW_ITEM && draft.key === undefined) return 'unedited';
+  if (formKey === NEW_ITEM && draft.key === undefined) return 'needsKey';
   const key = formKey === NEW_ITEM ? unescapeBytes(draft.key ?? '') : formKey;
   if (key === '' || key.length > LIMITS.keyBytes) return 'badKey';
   if (typeof ttl === 'string' && !isIntegerIn(ttl, 1, LIMITS.ttlSeconds)) return 'badTtl';

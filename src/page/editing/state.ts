@@ -128,6 +128,7 @@ export type Question =
 /** Why the page has changed nothing. */
 export type Obstacle =
   | 'unedited'
+  | 'needsKey'
   | 'badKey'
   | 'badTtl'
   | 'badFlags'
@@ -145,7 +146,8 @@ export type Obstacle =
 export type Notice = { readonly key: Bytes } & (
   | { readonly kind: 'applied'; readonly intent: Intent; readonly change: Change }
   /** A read has shown the fields of a save whose outcome was unknown. */
-  | { readonly kind: 'found' }
+  | { readonly kind: 'found'; readonly intent: Save }
+  | { readonly kind: 'tooLarge'; readonly valueBytes: number; readonly valueBytesMax: number }
   | { readonly kind: 'stopped'; readonly obstacle: Obstacle }
   | { readonly kind: 'refused' | 'unknown'; readonly why: string }
 );
@@ -155,7 +157,7 @@ export type FormEvent =
   | { readonly kind: 'focus'; readonly isFocused: boolean }
   | { readonly kind: 'format'; readonly formatsJson: boolean }
   | { readonly kind: 'edit'; readonly draft: Draft }
-  | { readonly kind: 'save'; readonly accepted?: Conflict | null }
+  | { readonly kind: 'save'; readonly accepted?: Conflict | null; readonly itemBytesMax?: number | undefined }
   | { readonly kind: 'discard' | 'delete' };
 
 export type Event =

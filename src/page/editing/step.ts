@@ -8,6 +8,7 @@ import {
   EMPTY_FORM,
   followStored,
   isEdited,
+  LIMITS,
   parseForm,
   withBase,
   withFormatting,
@@ -23,6 +24,7 @@ import {
   NEW_ITEM,
   type Notice,
   type Question,
+  type Save,
   type State,
   type Step,
 } from './state.ts';
@@ -74,7 +76,7 @@ export function step(state: State, event: Event, nowMs: number): Step {
       return { state: { ...state, notice: null } };
     case 'polled':
       if (event.revision !== state.revision) return { state };
-      return { state: recognizeSave(observe(state, event.key, event.item, nowMs), event.key, nowMs) };
+      return { state: onPolled(observe(state, event.key, event.item, nowMs), event.key, nowMs) };
     case 'read':
       return onRead(state, event.item, nowMs);
     case 'resending':
@@ -114,15 +116,31 @@ function observe(state: State, key: Bytes, stored: Item | null, nowMs: number): 
   return undo?.key === key ? { ...next, undo: reviseUndo(undo, stored, nowMs) } : next;
 }
 
-/** Offers no Undo, because another client may have written the same fields over a version that the page never saw. */
-function recognizeSave(state: State, key: Bytes, nowMs: number): State {
-  const form = formOf(state, key);
-  const { stored, unconfirmed } = form;
-  if (!stored || !unconfirmed || state.write || state.question) return state;
-  if (!isResultOf(unconfirmed.change, stored, unconfirmed.sentAtMs, nowMs)) return state;
+function onPolled(state: State, key: Bytes, nowMs: number): State {
+  if (state.write || state.question) return state;
+  const save = findUnconfirmed(state, key, key, nowMs) ?? findUnconfirmed(state, NEW_ITEM, key, nowMs);
+  if (save === null) return state;
   // A notice about another item may not have been read yet.
-  const notice: Notice = state.notice && state.notice.key !== key ? state.notice : { kind: 'found', key };
-  return update({ ...state, notice }, key, { ...afterSave(form, unconfirmed.save, stored), unconfirmed: null });
+  const notice: Notice = state.notice && state.notice.key !== key ? state.notice : { kind: 'found', key, intent: save };
+  return { ...acceptUnconfirmed(state, save), notice };
+}
+
+/** Returns the form's save whose outcome was unknown, if the latest version of `key` has its fields. */
+function findUnconfirmed(state: State, formKey: Bytes, key: Bytes, nowMs: number): Save | null {
+  const { unconfirmed, draft } = formOf(state, formKey);
+  const item = formOf(state, key);
+  if (!item.stored || unconfirmed?.save.key !== key) return null;
+  // The form for a new item may have been reused for another key, and must not replace an edit of the item itself.
+  if (formKey === NEW_ITEM && (draft.key !== unconfirmed.save.draft.key || isEdited(item))) return null;
+  return isResultOf(unconfirmed.change, item.stored, unconfirmed.sentAtMs, nowMs) ? unconfirmed.save : null;
+}
+
+/** Offers no Undo, because another client may have written the same fields over a version that the page never saw. */
+function acceptUnconfirmed(state: State, save: Save): State {
+  const { stored } = formOf(state, save.key);
+  if (!stored) return state;
+  const form = { ...afterSave(formOf(state, save.formKey), save, stored), stored, unconfirmed: null };
+  return update(save.formKey === NEW_ITEM ? update(state, NEW_ITEM, EMPTY_FORM) : state, save.key, form);
 }
 
 function stepForm(state: State, key: Bytes, event: FormEvent): Step {
@@ -138,8 +156,11 @@ function stepForm(state: State, key: Bytes, event: FormEvent): Step {
       return ask(state, { kind: 'discard', key });
     case 'save': {
       const save = parseForm(key, form, event.accepted ?? null);
-      if (typeof save !== 'string') return begin(state, save);
-      return { state: { ...state, notice: { kind: 'stopped', key, obstacle: save } } };
+      if (typeof save === 'string') return { state: { ...state, notice: { kind: 'stopped', key, obstacle: save } } };
+      const valueBytes = save.fields.value?.length ?? 0;
+      const valueBytesMax = (event.itemBytesMax ?? Infinity) - LIMITS.itemOverheadBytes - save.key.length;
+      if (valueBytes <= valueBytesMax) return begin(state, save);
+      return { state: { ...state, notice: { kind: 'tooLarge', key, valueBytes, valueBytesMax } } };
     }
     case 'delete': {
       const { stored, base } = form;
@@ -183,6 +204,9 @@ function onRead(previous: State, item: Item | null | undefined, nowMs: number): 
   const { intent, attempt } = previous.write;
   const { key } = intent;
   const state = item === undefined ? previous : observe(previous, key, item, nowMs);
+  // The user's own earlier attempt is no conflict with another client.
+  const earlier = item && intent.kind === 'save' ? findUnconfirmed(state, intent.formKey, key, nowMs) : null;
+  if (earlier) return finish(acceptUnconfirmed(state, earlier), intent, { kind: 'found', key, intent: earlier });
   const before = formOf(state, key).stored ?? null;
   const isBusy = attempt > CONDITIONAL_ATTEMPTS_MAX;
   const next = plan(intent, before, isBusy, nowMs);
@@ -215,7 +239,9 @@ function onOutcome(state: State, outcome: Outcome, nowMs: number): Step {
       return finish(state, intent, { ...outcome, key });
     case 'unknown': {
       const next =
-        intent.kind === 'save' ? update(state, key, { unconfirmed: { save: intent, change, sentAtMs } }) : state;
+        intent.kind === 'save'
+          ? update(state, intent.formKey, { unconfirmed: { save: intent, change, sentAtMs } })
+          : state;
       return finish({ ...next, undo: null }, intent, { ...outcome, key });
     }
     case 'applied': {

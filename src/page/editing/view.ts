@@ -1,6 +1,7 @@
+import { countText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
 import { isEdited, LIMITS } from './form.ts';
-import { NEW_ITEM, type Notice, type Obstacle, type State } from './state.ts';
+import { NEW_ITEM, type Notice, type Obstacle, type State, type Undo } from './state.ts';
 import { formOf, isWriting } from './step.ts';
 import { conflictOf, fieldsIn, isLock } from './versions.ts';
 
@@ -9,9 +10,17 @@ import { conflictOf, fieldsIn, isLock } from './versions.ts';
 export type View = ReturnType<typeof view>;
 export type FormView = ReturnType<typeof formView>;
 
+/** Words, and commands that are set in another font. A key is never searched for markup, since it can hold any text. */
+type Text = readonly (string | { readonly code: string })[];
+
+const text = (words: TemplateStringsArray, ...values: (string | Text)[]): Text =>
+  words.flatMap((each, at) => [each, values[at] ?? []].flat());
+
+const code = (command: string): Text => [{ code: command }];
+
 interface Status {
   readonly tone: 'pending' | 'done' | 'failed';
-  readonly text: string;
+  readonly text: Text;
 }
 
 export function view(state: State) {
@@ -25,13 +34,15 @@ export function view(state: State) {
     unsavedKeys: [...forms].filter(([, each]) => isEdited(each)).map(([key]) => key),
     isBusy: write !== null,
     canStopWaiting: write?.phase === 'committing' && write.delay !== undefined,
-    canUndo: undo?.obstacle === null && !write,
-    // Without the notice of its write, a plain "Undo" would seem to refer to the open item, or to the typing.
-    undoLabel:
-      undo && notice?.kind !== 'applied'
-        ? `Undo ${undo.change.fields ? 'saving' : 'deleting'} ${keyText(undo.key)}`
-        : 'Undo',
+    undo: undo?.obstacle === null && !write ? { key: undo.key, label: undoLabel(undo, notice) } : null,
   };
+}
+
+function undoLabel({ key, change: { before, fields } }: Undo, notice: Notice | null): string {
+  const isCreation = before === null;
+  if (notice?.kind === 'applied') return isCreation ? 'Undo and delete' : 'Undo';
+  // Without the notice of its write, a plain "Undo" would seem to refer to the open item, or to the typing.
+  return `Undo ${isCreation ? 'and delete' : fields ? 'saving' : 'deleting'} ${keyText(key)}`;
 }
 
 function formView(state: State, key: Bytes) {
@@ -62,9 +73,12 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
   const { write, notice } = state;
   if (write) {
     const name = keyText(write.intent.key);
-    if (write.phase === 'reading' || write.delay === undefined) return { tone: 'pending', text: `Writing ${name}…` };
-    const text = `The write to ${name} is not confirmed yet. The page keeps resending it, and it applies at most once. ${write.delay}`;
-    return { tone: 'pending', text };
+    if (write.phase === 'reading' || write.delay === undefined)
+      return { tone: 'pending', text: text`Writing ${name}…` };
+    return {
+      tone: 'pending',
+      text: text`The write to ${name} is not confirmed yet. The page keeps resending it, and it applies at most once. ${write.delay}`,
+    };
   }
   if (notice === null) return null;
   const name = keyText(notice.key);
@@ -72,22 +86,37 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
     case 'applied':
       return { tone: 'done', text: successText(state, notice, hasDraft) };
     case 'found':
-      return { tone: 'done', text: `${name} now has the edit that you saved. To revert it, ${UNDO_COMMAND}.` };
+      return {
+        tone: 'done',
+        text: hasDraft
+          ? earlierEditText(name)
+          : text`${name} now has the edit that you saved. To revert it, ${UNDO_COMMAND}.`,
+      };
     case 'stopped':
-      return { tone: 'failed', text: `Nothing was changed. ${OBSTACLE_TEXTS[notice.obstacle](name)}` };
+      return { tone: 'failed', text: text`Nothing was changed. ${OBSTACLE_TEXTS[notice.obstacle](name)}` };
+    case 'tooLarge':
+      return {
+        tone: 'failed',
+        text: text`Nothing was changed. The value has ${countText(notice.valueBytes)} bytes, and with this key the limit is ${countText(notice.valueBytesMax)}. Shorten it, or raise ${code('limits.itemBytesMax')} on every node.`,
+      };
     case 'refused':
-      return { tone: 'failed', text: `The write to ${name} was refused. ${notice.why}` };
-    case 'unknown': {
-      const text = `The outcome is unknown: the write to ${name} may have been applied, or may still be. Check with \`raftkv changes\`. ${notice.why}`;
-      return { tone: 'failed', text };
-    }
+      return { tone: 'failed', text: text`The write to ${name} was refused. ${notice.why}` };
+    case 'unknown':
+      return {
+        tone: 'failed',
+        text: text`The outcome is unknown: the write to ${name} may have been applied, or may still be. Check with ${CHANGES}. ${notice.why}`,
+      };
   }
 }
 
-const UNDO_COMMAND = "find the change's ID with `raftkv changes`, and run `raftkv undo --change ID`";
+const CHANGES = code('raftkv changes');
+const UNDO_COMMAND = text`find the change's ID with ${CHANGES}, and run ${code('raftkv undo --change ID')}`;
+const FORCED_UNDO_COMMAND = text`${UNDO_COMMAND} with ${code('--force')}`;
 const VERBS = { save: 'Saved', delete: 'Deleted', break: 'Broke the lock', undo: 'Undid the change to' };
 
-function successText(state: State, { key, intent, change }: Notice & { kind: 'applied' }, hasDraft: boolean): string {
+const earlierEditText = (name: string) => text`Your earlier edit to ${name} is stored, but the one on screen is not.`;
+
+function successText(state: State, { key, intent, change }: Notice & { kind: 'applied' }, hasDraft: boolean): Text {
   const { stored } = formOf(state, key);
   const { before, fields, isBlind } = change;
   // If the item expired just before a blind write, there was no TTL left to keep.
@@ -95,23 +124,22 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
   const replacedUnseen =
     intent.kind === 'save' && fields?.value !== undefined && before && before.value !== intent.seenValue;
   const sentences = [
-    intent.kind === 'save' && hasDraft
-      ? `Your earlier edit to ${keyText(key)} is stored, but the one on screen is not.`
-      : `${VERBS[intent.kind]} ${keyText(key)}.`,
+    intent.kind === 'save' && hasDraft ? earlierEditText(keyText(key)) : `${VERBS[intent.kind]} ${keyText(key)}.`,
     replacedUnseen && 'It replaced a newer value than the one you saw.',
     fields && stored === null
       ? 'It has since expired or been deleted.'
       : state.undo?.isSuperseded && 'Another client has written it since.',
     hasLostTtl && 'It no longer expires, so set a TTL if it needs one.',
-    isBlind && `The item was too busy to keep its previous version here. To revert it, ${UNDO_COMMAND}.`,
-    state.undo?.obstacle === 'superseded' && `To erase the later write too, ${UNDO_COMMAND} with \`--force\`.`,
+    isBlind && text`The item was too busy to keep its previous version here. To revert it, ${UNDO_COMMAND}.`,
+    state.undo?.obstacle === 'superseded' && text`To erase the later write too, ${FORCED_UNDO_COMMAND}.`,
     state.undo?.obstacle === 'expired' && OBSTACLE_TEXTS.expired(keyText(key)),
   ];
-  return sentences.filter(Boolean).join(' ');
+  return sentences.flatMap((sentence, at) => (sentence ? text`${at === 0 ? '' : ' '}${sentence}` : []));
 }
 
-const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string> = {
+const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string | Text> = {
   unedited: () => 'There is no edit to save.',
+  needsKey: () => 'Type a name for the item in the Key field.',
   badKey: () => `Type a key of 1 to ${LIMITS.keyBytes} bytes.`,
   badTtl: () => `The TTL must be a whole number of seconds, from 1 to ${LIMITS.ttlSeconds}.`,
   badFlags: () => `The flags must be a whole number from 0 to ${LIMITS.flags}.`,
@@ -124,7 +152,7 @@ const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string> = {
   released: (name) => `That holder no longer has ${name}.`,
   busy: (name) => `${name} changes too often to keep its value. Try again, or replace the value too.`,
   superseded: (name) =>
-    `${name} has been written since your change. To revert it and erase that write, ${UNDO_COMMAND} with \`--force\`.`,
+    text`${name} has been written since your change. To revert it and erase that write, ${FORCED_UNDO_COMMAND}.`,
   expired: (name) =>
-    `The previous version of ${name} would have expired by now. To see what remains to revert, ${UNDO_COMMAND}.`,
+    text`The previous version of ${name} would have expired by now. To see what remains to revert, ${UNDO_COMMAND}.`,
 };

@@ -63,7 +63,8 @@ function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
     if (prefix && others.length === 0 && location.hash === '') replaceRoute({ ...route, prefix });
   }, []);
   useLayoutEffect(() => {
-    const isCreated = notice?.kind === 'applied' && notice.intent.kind === 'save' && notice.intent.formKey === NEW_ITEM;
+    const isStored = notice?.kind === 'applied' || notice?.kind === 'found';
+    const isCreated = isStored && notice.intent.kind === 'save' && notice.intent.formKey === NEW_ITEM;
     if (isCreated && openKey === NEW_ITEM) replaceRoute(routeOfKey(route, notice.key));
   }, [notice]);
   useLayoutEffect(() => {

@@ -4,26 +4,55 @@
 const AIM_MS = 500;
 /** Finds the moves that change no element of the document, such as those caused by the editors' shadow trees. */
 const MEASURE_INTERVAL_MS = 50;
+/** Absorbs the jitter of a hand that clicks the same spot twice. */
+const CLEARANCE_PX = 8;
+
+const seen = new WeakMap<HTMLElement, { look: string; sinceMs: number }>();
+let lastClicked: DOMRect | undefined;
 
 /**
- * A button with the class `writes` receives clicks only once it has had the same label and place for a moment. So no
- * layout has to keep such a button from appearing under the pointer. The keyboard is not affected.
+ * A button with the class `writes` can appear or move by itself, while the user is aiming at something else. It looks
+ * disabled, and receives no clicks, until it has had the same label and place for a moment. The keyboard is not affected.
  */
 export function guardWrites(): void {
-  const seen = new WeakMap<HTMLElement, { look: string; sinceMs: number }>();
-  function measure(): void {
-    const nowMs = performance.now();
-    for (const button of document.querySelectorAll<HTMLElement>('.writes')) {
-      const look = `${button.textContent} ${placeOf(button)}`;
-      const last = seen.get(button);
-      const sinceMs = last?.look === look ? last.sinceMs : nowMs;
-      seen.set(button, { look, sinceMs });
-      button.toggleAttribute('data-steady', nowMs - sinceMs >= AIM_MS);
-    }
-  }
   new MutationObserver(measure).observe(document.body, { subtree: true, childList: true, characterData: true });
   setInterval(measure, MEASURE_INTERVAL_MS);
+  const remember = (event: MouseEvent) => {
+    lastClicked = event.detail === 0 ? undefined : event.composedPath().find(isControl)?.getBoundingClientRect();
+  };
+  addEventListener('click', remember, { capture: true });
 }
+
+function measure(): void {
+  const nowMs = performance.now();
+  for (const button of document.querySelectorAll<HTMLElement>('.writes')) {
+    const look = lookOf(button);
+    const last = seen.get(button);
+    const sinceMs = last?.look === look ? last.sinceMs : nowMs;
+    seen.set(button, { look, sinceMs });
+    button.toggleAttribute('data-steady', nowMs - sinceMs >= AIM_MS);
+  }
+}
+
+/** Lets a button receive clicks at once, because the user's own input has put it where it is. */
+export function markSteady(button: HTMLElement): void {
+  seen.set(button, { look: lookOf(button), sinceMs: Number.NEGATIVE_INFINITY });
+  measure();
+}
+
+/** Shifts a dialog up or down if its buttons would take the place of the control that was just clicked. */
+export function avoidLastClick(dialog: HTMLElement, buttons: readonly Element[]): void {
+  if (lastClicked === undefined) return;
+  const { left, right, top, bottom } = lastClicked;
+  const inColumn = buttons
+    .map((button) => button.getBoundingClientRect())
+    .filter((box) => box.left < right + CLEARANCE_PX && box.right > left - CLEARANCE_PX);
+  const upPx = Math.max(...inColumn.map((box) => box.bottom)) + CLEARANCE_PX - top;
+  const downPx = bottom + CLEARANCE_PX - Math.min(...inColumn.map((box) => box.top));
+  if (upPx > 0 && downPx > 0) dialog.style.translate = `0 ${upPx <= downPx ? -upPx : downPx}px`;
+}
+
+const lookOf = (button: HTMLElement) => `${button.textContent} ${placeOf(button)}`;
 
 /** Leaves out scrolling, which is how the user reaches a button. */
 function placeOf(element: HTMLElement): string {

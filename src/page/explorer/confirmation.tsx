@@ -2,18 +2,23 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../editing/state.ts';
 import { keyText } from '../store/bytes.ts';
+import { avoidLastClick } from './clicks.ts';
 import type { Dispatch } from './use-editing.ts';
 
 export function Confirmation({ question, dispatch }: { question: Question; dispatch: Dispatch }) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const element = dialog.current;
-    element?.showModal();
+    if (element === null) return;
+    element.showModal();
+    avoidLastClick(element, [...element.querySelectorAll('.danger, .primary')]);
     // Unlike removing the dialog, closing it gives the focus back.
-    return () => element?.close();
+    return () => element.close();
   }, []);
   const cancel = () => dispatch({ kind: 'cancel' });
   const { title, body, action } = wordingOf(question);
+  // These questions come with a response. The others open on a click, so the user is expecting their button.
+  const isUnexpected = question.kind === 'encoded' || (question.kind === 'delete' && question.isForced);
   return (
     <dialog ref={dialog} aria-labelledby="question" onCancel={cancel}>
       <h2 id="question">{title}</h2>
@@ -24,7 +29,9 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
         </button>
         <button
           type="button"
-          class={question.kind === 'encoded' ? 'writes danger' : 'writes primary danger'}
+          class={['danger', question.kind !== 'encoded' && 'primary', isUnexpected && 'writes']
+            .filter(Boolean)
+            .join(' ')}
           onClick={() => dispatch({ kind: 'confirm' })}
         >
           {action}

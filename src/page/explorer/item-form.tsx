@@ -4,6 +4,8 @@ import type { FormView } from '../editing/view.ts';
 import type { TextEditor } from '../editor/text-editor.ts';
 import { type Bytes, encodeUtf8, keyText, unescapeBytes } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
+import { SEPARATORS } from '../store/route.ts';
+import { markSteady } from './clicks.ts';
 import { Conflict } from './conflict.tsx';
 import { prefixesText } from './notices.tsx';
 import type { PageProps } from './props.ts';
@@ -21,13 +23,27 @@ export function ItemForm({
 }: PageProps & { form: FormView; canWrite: boolean }) {
   const isNew = form.key === NEW_ITEM;
   const newKey = form.draft.key ?? keyText(route.prefix);
-  const edit = (draft: Draft) => dispatch({ kind: 'edit', draft: isNew ? { key: newKey, ...draft } : draft });
+  // A folder's name is only the start of a key, so it counts as one only if the user has typed it.
+  const isKeySuggested = isNew && newKey !== '' && !SEPARATORS.some((each) => each && newKey.endsWith(each));
+  const hasInput = useRef(false);
+  function edit(draft: Draft) {
+    hasInput.current = true;
+    dispatch({ kind: 'edit', draft: isKeySuggested ? { key: newKey, ...draft } : draft });
+  }
   const fieldProps = { form, edit, isReadOnly: !canWrite || form.isFrozen };
   const editor = useRef<TextEditor | null>(null);
+  const saveButton = useRef<HTMLButtonElement>(null);
+  const canSave = canWrite && form.isEdited && !view.isBusy;
+  const save = (accepted: FormView['conflict']) =>
+    dispatch({ kind: 'save', accepted, itemBytesMax: identity.itemBytesMax });
+  useLayoutEffect(() => {
+    if (saveButton.current && hasInput.current) markSteady(saveButton.current);
+    hasInput.current = false;
+  });
 
-  function save(event: Event) {
+  function onSubmit(event: Event) {
     event.preventDefault();
-    if (canWrite) dispatch({ kind: 'save' });
+    if (canSave) save(null);
   }
 
   /** Enter in a field submits the form, which would create an empty item before its value has been typed. */
@@ -39,10 +55,10 @@ export function ItemForm({
   }
 
   return (
-    <form class="editor" onSubmit={save} onKeyDown={moveToMissingValue}>
+    <form class="editor" onSubmit={onSubmit} onKeyDown={moveToMissingValue}>
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
       <ValueField {...fieldProps} dispatch={dispatch} editor={editor} />
-      {canWrite && <Conflict form={form} overwrite={() => dispatch({ kind: 'save', accepted: form.conflict })} />}
+      {canWrite && <Conflict form={form} overwrite={() => save(form.conflict)} />}
       <div class="controls">
         {canWrite ? <MetadataFields {...fieldProps} /> : <small>You have read-only access to this item.</small>}
         <div class="actions">
@@ -57,12 +73,7 @@ export function ItemForm({
             </button>
           )}
           {canWrite && (
-            <button
-              type="submit"
-              class="writes primary"
-              title="Ctrl+Enter"
-              aria-disabled={view.isBusy || !form.isEdited}
-            >
+            <button ref={saveButton} type="submit" class="writes primary" title="Ctrl+Enter" aria-disabled={!canSave}>
               {form.base ? 'Save' : 'Create'}
             </button>
           )}

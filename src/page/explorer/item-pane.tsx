@@ -24,17 +24,23 @@ export function ItemPane(props: PageProps & { form: FormView }) {
     pane.current?.querySelector<HTMLElement>(isNew ? 'input' : 'h2')?.focus();
   }, []);
 
-  /** Takes the shortcut before any field can act on it, so that what is saved is what was on screen. */
+  useLayoutEffect(() => {
+    addEventListener('keydown', saveOnShortcut, { capture: true });
+    return () => removeEventListener('keydown', saveOnShortcut, { capture: true });
+  }, []);
+
+  /**
+   * Takes the shortcut wherever the focus is. A field would change what is saved, and a link would open in a new tab.
+   */
   function saveOnShortcut(event: KeyboardEvent) {
-    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
+    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey) || document.querySelector('dialog')) return;
     event.preventDefault();
     event.stopPropagation();
     pane.current?.querySelector('form')?.requestSubmit();
   }
 
-  // The pane can take the focus, so that the shortcut still works after a click on its text.
   return (
-    <section ref={pane} class="item" aria-label="Item" tabIndex={-1} onKeyDownCapture={saveOnShortcut}>
+    <section ref={pane} class="item" aria-label="Item" tabIndex={-1}>
       <a class="back" href={linkTo({ ...route, view: 'keys', key: '' })}>
         Back to the list
       </a>

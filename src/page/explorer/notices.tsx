@@ -1,6 +1,7 @@
 import { useRef } from 'preact/hooks';
 import { listText, timeText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
+import { covers } from '../store/identity.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
 import type { PageProps } from './props.ts';
 import type { Polled } from './use-poll.ts';
@@ -36,8 +37,8 @@ export function ReadProblem({ polled: { state, why, last }, retry, readable = []
  * Has its own row of the layout, so that nothing stays hidden under it. The status element always exists, because
  * screen readers announce only changes to it.
  */
-export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { stopWaiting: () => void }) {
-  const { status, form } = view;
+export function StatusBar({ route, identity, view, dispatch, stopWaiting }: PageProps & { stopWaiting: () => void }) {
+  const { status, form, undo } = view;
   const element = useRef<HTMLParagraphElement>(null);
   const button = (name: string, action: () => void, className = '') => {
     // The button disappears, which would send a keyboard user back to the top of the page.
@@ -60,9 +61,7 @@ export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { 
         </small>
       )}
       <p ref={element} role="status" tabIndex={-1}>
-        {status?.text
-          .split(/`(raftkv [^`]+|--force)`/)
-          .map((part, at) => (at % 2 === 0 ? part : <code key={part}>{part}</code>))}
+        {status?.text.map((part) => (typeof part === 'string' ? part : <code key={part.code}>{part.code}</code>))}
       </p>
       {elsewhere.length > 0 && (
         <nav class="actions" aria-label="Unsaved edits">
@@ -75,7 +74,9 @@ export function StatusBar({ route, view, dispatch, stopWaiting }: PageProps & { 
         </nav>
       )}
       <div class="buttons">
-        {view.canUndo && button(view.undoLabel, () => dispatch({ kind: 'undo' }), 'writes')}
+        {undo &&
+          covers(identity.grants.write, undo.key) &&
+          button(undo.label, () => dispatch({ kind: 'undo' }), 'writes')}
         {view.canStopWaiting && button('Stop waiting', stopWaiting)}
         {status && !view.isBusy && button('Dismiss', () => dispatch({ kind: 'dismiss' }))}
       </div>

@@ -7,11 +7,13 @@ export interface Identity {
   readonly cluster: { readonly name: string; readonly id: string };
   readonly user: string | null;
   readonly grants: { readonly read: readonly Bytes[]; readonly write: readonly Bytes[] };
+  /** A node of version 2 does not report it. */
+  readonly itemBytesMax?: number | undefined;
 }
 
 export async function readIdentity(send: Send, signal: AbortSignal): Promise<Identity> {
-  const { cluster, user, grants } = await requestJson<Identity>(send, '/whoami', signal);
-  return { cluster, user, grants: { read: outermost(grants.read), write: outermost(grants.write) } };
+  const { cluster, user, grants, itemBytesMax } = await requestJson<Identity>(send, '/whoami', signal);
+  return { cluster, user, grants: { read: outermost(grants.read), write: outermost(grants.write) }, itemBytesMax };
 }
 
 /** Drops the prefixes that others include, so that no key is listed twice. */

@@ -57,9 +57,10 @@ export class Scene {
   }
 
   get screen() {
-    const { form, status, ...rest } = view(this.#state);
+    const { form, status, undo, ...rest } = view(this.#state);
     if (form === null) throw new Error('no form is open');
-    return { ...rest, form, says: status?.text ?? '', tone: status?.tone };
+    const says = status?.text.map((part) => (typeof part === 'string' ? part : part.code)).join('') ?? '';
+    return { ...rest, form, says, canUndo: undo !== null, tone: status?.tone };
   }
 
   /** The truth, from the store's own memory. */

@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
 import type { Event } from '../../../src/page/editing/state.ts';
+import { ITEM_OVERHEAD_BYTES } from '../../../src/requests/request.ts';
+import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { Scene, startStore } from './scene.ts';
 
 /** What must succeed, and cases that the property test does not generate. */
@@ -168,6 +170,30 @@ it.each([
   expect(await run(await scene.poll())).toContain(isApplied ? 'now has the edit' : 'The outcome is unknown');
   const { conflict, isEdited } = scene.screen.form;
   expect({ hasConflict: conflict !== null, isEdited }).toEqual({ hasConflict: !isApplied, isEdited: !isApplied });
+});
+
+it('keeps a newer edit when a save finds that the abandoned one was applied', async () => {
+  const { scene, run } = await open();
+  scene.type('first');
+  scene.dispatch({ kind: 'save' });
+  await scene.execute();
+  scene.deliver();
+  await scene.execute();
+  scene.lose();
+  scene.type('second');
+  expect(await run({ kind: 'save' })).toContain('is stored, but the one on screen is not');
+  await run({ kind: 'save' });
+  expect(scene.stored()?.value).toBe('second');
+});
+
+it('accepts the largest value that a node stores, and refuses one more byte', async () => {
+  const { scene, run } = await open();
+  const { itemBytesMax } = DEFAULT_CLIENT_LIMITS;
+  const valueBytesMax = itemBytesMax - ITEM_OVERHEAD_BYTES - scene.key.length;
+  scene.type('x'.repeat(valueBytesMax + 1));
+  expect(await run({ kind: 'save', itemBytesMax })).toContain('limits.itemBytesMax');
+  scene.type('x'.repeat(valueBytesMax));
+  expect(await run({ kind: 'save', itemBytesMax })).toMatch(/^Saved/);
 });
 
 it('recreates an unedited item that another client has deleted', async () => {

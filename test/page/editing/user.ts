@@ -84,15 +84,21 @@ export class User {
   }
 
   receivePoll(response: Event): void {
-    const { isFocused, value, unconfirmed } = this.#scene.screen.form;
-    this.#scene.dispatch(response);
-    const { form } = this.#scene.screen;
-    if (unconfirmed && !form.unconfirmed && this.#unconfirmed) {
-      const { edits } = this.#unconfirmed;
-      if (edits.value !== undefined) expect(form.stored?.value, 'a recognized edit is stored').toBe(edits.value);
-      this.#forgetSaved(edits);
-    }
+    const { isFocused, value } = this.#scene.screen.form;
+    this.#recognizes(() => this.#scene.dispatch(response));
     if (isFocused) expect(this.#scene.screen.form.value.text, 'focused text stays').toBe(value.text);
+  }
+
+  /** Whether a response makes the page recognize the save that it had given up on. */
+  #recognizes(deliver: () => void): boolean {
+    const { unconfirmed } = this.#scene.screen.form;
+    deliver();
+    const { form } = this.#scene.screen;
+    if (!unconfirmed || form.unconfirmed || !this.#unconfirmed) return false;
+    const { edits } = this.#unconfirmed;
+    if (edits.value !== undefined) expect(form.stored?.value, 'a recognized edit is stored').toBe(edits.value);
+    this.#forgetSaved(edits);
+    return true;
   }
 
   /** Loses the write's message, so that the page gives up. */
@@ -108,7 +114,8 @@ export class User {
     const [scene, order] = [this.#scene, this.#order];
     if (!order || !scene.screen.isBusy) return;
     if (scene.response) {
-      scene.deliver();
+      if (scene.response.kind !== 'read') scene.deliver();
+      else if (this.#recognizes(() => scene.deliver())) return;
       if (!scene.screen.isBusy) this.#checkEnding(order);
       return;
     }
