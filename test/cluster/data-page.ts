@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Page, request } from 'playwright-core';
 import { expect, onTestFinished } from 'vitest';
@@ -8,7 +8,7 @@ import { basicAuth, passwordOf } from '../support/users.ts';
 
 /** A browser, and a cluster with TLS, passwords and permissions, for the tests of the data page. */
 
-const USERS = {
+export const USERS = {
   ops: { write: [''], admin: 'full' },
   app: { write: [''] },
   dana: { read: ['shop:'] },
@@ -21,13 +21,17 @@ export async function startDataSite(nodes: number) {
   const settings = { permissionsFile: 'permissions.json', requestTimeoutMs: 10_000 };
   const cluster = await createCluster({ nodes, secure: true, httpOrigins: [], settings });
   const inFolder = (name: string) => join(cluster.folder, name);
-  writeFileSync(inFolder('permissions.json'), JSON.stringify({ users: USERS }));
-  writeFileSync(
-    inFolder('passwords'),
-    Object.keys(USERS)
-      .map((user) => `${user}:${passwordOf(user)}\n`)
-      .join(''),
-  );
+  function replaceFile(name: string, content: string) {
+    writeFileSync(inFolder('next'), content);
+    renameSync(inFolder('next'), inFolder(name));
+  }
+  /** Running nodes notice the change within seconds. */
+  function setUsers(users: Record<string, object>, passwords: Record<string, string> = {}) {
+    replaceFile('permissions.json', JSON.stringify({ users }));
+    const logins = Object.keys(users).map((user) => `${user}:${passwords[user] ?? passwordOf(user)}\n`);
+    replaceFile('passwords', logins.join(''));
+  }
+  setUsers(USERS);
   // The browser uses node 1, and presents a certificate only to the admin port.
   const config = JSON.parse(readFileSync(cluster.file, 'utf8'));
   config.tls.clients = 'encrypted';
@@ -48,7 +52,10 @@ export async function startDataSite(nodes: number) {
   });
   const { browser } = await openTab();
   return {
-    ...{ cluster, origin, api },
+    cluster,
+    origin,
+    api,
+    setUsers,
     /** Writes as another user. `key` has one character per byte. */
     async set(key: string, value: string | Buffer, fields: { ttl?: number; flags?: number } = {}) {
       const operations = [

@@ -1,7 +1,8 @@
-import { useLayoutEffect, useState } from 'preact/hooks';
+import { useLayoutEffect } from 'preact/hooks';
 import { NEW_ITEM } from '../editing/state.ts';
 import { view as viewOf } from '../editing/view.ts';
 import { keyText } from '../store/bytes.ts';
+import { covers } from '../store/identity.ts';
 import { type Item, readItem } from '../store/reads.ts';
 import { routeOfKey } from '../store/route.ts';
 import { Confirmation } from './confirmation.tsx';
@@ -16,9 +17,7 @@ import { type Polled, usePoll } from './use-poll.ts';
 import { replaceRoute, useRoute } from './use-route.ts';
 
 export function App() {
-  const [retries, setRetries] = useState(0);
-  const retry = () => setRetries(retries + 1);
-  const { connection, polled } = useConnection(retries);
+  const { connection, polled, retries, retry } = useConnection();
   if (connection) return <Explorer {...connection} identityPoll={polled} retries={retries} retry={retry} />;
   return (
     <>
@@ -32,21 +31,21 @@ export function App() {
 
 interface Props extends Connection {
   readonly identityPoll: Polled<unknown>;
-  /** Counts the clicks on "Try again". */
+  /** Counts the clicks on "Try again" and "Log in". */
   readonly retries: number;
   readonly retry: () => void;
 }
 
-function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
+const LOGGED_OUT = { user: null, grants: { read: [], write: [] } };
+
+function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }: Props) {
   const route = useRoute();
   const { state, dispatch, stopWaiting } = useEditing(send);
   const { revision, notice } = state;
-  const view = viewOf(state);
-  const props = { route, identity, send, view, dispatch };
   const openKey = route.view === 'new' ? NEW_ITEM : route.key || null;
   const title = route.view === 'locks' ? 'Locks' : 'Keys';
 
-  const listing = useListing(props, revision + retries);
+  const listing = useListing({ route, identity: lastIdentity, send }, revision + retries);
   const itemPoll = usePoll<Item | null>(route.key, revision + retries, async (signal, known) => {
     if (route.key === '') return null;
     const item = await readItem(send, route.key, signal, known);
@@ -54,10 +53,20 @@ function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
     return item;
   });
   const polls = [itemPoll, listing.polled, identityPoll];
-  const problem = polls.find((poll) => poll.state !== 'live' && poll.state !== 'loading');
+  const loggedOut = polls.find((poll) => poll.state === 'loggedOut');
+  const denied = polls.find((poll) => poll.state === 'denied');
+  const problem = loggedOut ?? denied ?? polls.find((poll) => poll.state !== 'live' && poll.state !== 'loading');
+  const identity = loggedOut ? { ...lastIdentity, ...LOGGED_OUT } : lastIdentity;
+  // Grants that were read before the denial may be the ones that have just been removed.
+  const readable = (identityPoll.last?.atMs ?? 0) >= (denied?.failedAtMs ?? 0) ? identity.grants.read : [];
+  const hasAccess = !loggedOut && !denied && (route.key === '' || covers(identity.grants.read, route.key));
+  // An unsaved edit stays in memory, and appears again when access is back.
+  const view = hasAccess ? viewOf(state) : { ...viewOf(state), form: null, question: null };
+  const props = { route, identity, send, view, dispatch };
 
   useListKeys();
   useLayoutEffect(() => dispatch({ kind: 'open', key: openKey }), [openKey]);
+  useLayoutEffect(() => dispatch({ kind: 'cancel' }), [hasAccess]);
   useLayoutEffect(() => {
     const [prefix, ...others] = identity.grants.read;
     if (prefix && others.length === 0 && location.hash === '') replaceRoute({ ...route, prefix });
@@ -77,13 +86,13 @@ function Explorer({ identity, send, identityPoll, retries, retry }: Props) {
       <TopBar state={(problem ?? listing.polled).state} identity={identity}>
         <Tabs {...props} />
       </TopBar>
-      <main data-layout={openKey === null ? route.view : 'item'}>
+      <main data-layout={view.form ? 'item' : route.view === 'locks' ? 'locks' : 'keys'}>
         <h1 class="skip">{title}</h1>
-        {problem && <ReadProblem polled={problem} retry={retry} readable={identity.grants.read} />}
+        {problem && <ReadProblem polled={problem} retry={retry} readable={readable} />}
         <div class="panes">
-          <ListingPane {...props} {...listing} title={title} />
+          {!loggedOut && <ListingPane {...props} {...listing} title={title} />}
           {view.form && <ItemPane key={view.form.key} {...props} form={view.form} />}
-          {!view.form && route.view === 'keys' && <p class="item empty">Select a key to see its value.</p>}
+          {hasAccess && !view.form && route.view === 'keys' && <p class="item empty">Select a key to see its value.</p>}
         </div>
         <StatusBar {...props} stopWaiting={stopWaiting} />
         {view.question && <Confirmation question={view.question} dispatch={dispatch} />}

@@ -5,12 +5,13 @@ import { EMPTY_LISTING, type Listing, readListing, rowCount, startListing } from
 import { linkTo, type Route } from '../store/route.ts';
 import { Breadcrumbs, KeyList } from './key-list.tsx';
 import { LockTable } from './lock-table.tsx';
+import { prefixesText } from './notices.tsx';
 import type { PageProps } from './props.ts';
 import { Toolbar } from './toolbar.tsx';
 import { usePoll } from './use-poll.ts';
 
 /** Polls one page of the route's keys or locks. `turned` has the start of each page after the first. */
-export function useListing({ route, identity, send }: PageProps, revision: number) {
+export function useListing({ route, identity, send }: Omit<PageProps, 'view' | 'dispatch'>, revision: number) {
   const first = startListing(route, identity.grants.read);
   const query = JSON.stringify(first);
   const [visited, setVisited] = useState<{ query: string; turned: Listing[] }>({ query, turned: [] });
@@ -68,8 +69,13 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
 
 function NoRows({ route, identity }: PageProps) {
   const { view, prefix, match } = route;
-  if (view === 'locks') return <>No locks are held{prefix && ' under this prefix'}.</>;
-  if (prefix === '' && match === '') return <>There are no items.</>;
+  if (view === 'locks' || (prefix === '' && match === '')) {
+    const [claim, things] = view === 'locks' ? ['No locks are held', 'locks'] : ['There are no items', 'items'];
+    const { read } = identity.grants;
+    if (covers(read, prefix)) return <>{`${claim}${prefix && ' under this prefix'}.`}</>;
+    const listed = prefixesText(read.filter((each) => each.startsWith(prefix)));
+    return <>{`${claim} under ${listed}. You cannot see ${things} under other prefixes.`}</>;
+  }
   const subject = covers(identity.grants.read, '') ? 'No key' : 'No key that you can read';
   return (
     <>

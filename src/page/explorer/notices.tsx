@@ -4,7 +4,7 @@ import { type Bytes, keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
 import type { PageProps } from './props.ts';
-import type { Polled } from './use-poll.ts';
+import { isRefused, type Polled } from './use-poll.ts';
 
 export const prefixesText = (prefixes: readonly Bytes[]): string =>
   listText(prefixes.map((each) => `“${keyText(each)}”`));
@@ -24,9 +24,9 @@ export function ReadProblem({ polled: { state, why, last }, retry, readable = []
         <strong>You do not have access. {readable[0] && `You can read keys under ${prefixesText(readable)}.`}</strong>
       )}
       <p>{why}</p>
-      {state === 'denied' && (
+      {isRefused(state) && (
         <button type="button" onClick={retry}>
-          Try again
+          {state === 'loggedOut' ? 'Log in' : 'Try again'}
         </button>
       )}
     </div>

@@ -10,6 +10,7 @@ const STATE_NAMES = {
   live: 'Live',
   stale: 'Not live',
   denied: 'No access',
+  loggedOut: 'Logged out',
   wrongCluster: 'Wrong cluster',
 };
 /** Enough of the id to tell two clusters with the same name apart. */

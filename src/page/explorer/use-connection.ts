@@ -1,6 +1,7 @@
-import { useRef } from 'preact/hooks';
+import { useMemo, useRef, useState } from 'preact/hooks';
 import type { Send } from '../store/http.ts';
 import { type Identity, pinToCluster, readIdentity } from '../store/identity.ts';
+import { watchLogin } from '../store/login.ts';
 import { usePoll } from './use-poll.ts';
 
 export interface Connection {
@@ -13,12 +14,18 @@ const sendToAnyCluster: Send = (path, init) =>
   fetch(location.origin + location.pathname.replace(/\/[^/]*$/, '') + path, init);
 
 /** Stays with the first cluster that responds. The user and their grants can change, so they are polled. */
-export function useConnection(retries: number) {
+export function useConnection() {
+  const [retries, setRetries] = useState(0);
+  const login = useMemo(() => watchLogin(sendToAnyCluster), []);
   const connection = useRef<Connection | null>(null);
   const polled = usePoll('identity', retries, async (signal) => {
-    const identity = await readIdentity(connection.current?.send ?? sendToAnyCluster, signal);
-    const send = connection.current?.send ?? pinToCluster(sendToAnyCluster, identity.cluster.id);
+    const identity = await readIdentity(connection.current?.send ?? login.send, signal);
+    const send = connection.current?.send ?? pinToCluster(login.send, identity.cluster.id);
     connection.current = { identity, send };
   });
-  return { connection: connection.current, polled };
+  async function retry() {
+    await login.renew();
+    setRetries((count) => count + 1);
+  }
+  return { connection: connection.current, polled, retries, retry };
 }

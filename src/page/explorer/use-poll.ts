@@ -4,10 +4,15 @@ import { describeFailure, HttpError, sleep } from '../store/http.ts';
 /** Keeps what is on screen current. An event stream would send every value under a prefix, and miss TTL changes. */
 
 export interface Polled<T> {
-  readonly state: 'loading' | 'live' | 'stale' | 'denied' | 'wrongCluster';
+  readonly state: 'loading' | 'live' | 'stale' | 'denied' | 'loggedOut' | 'wrongCluster';
   readonly why?: string;
+  /** When the last read failed. */
+  readonly failedAtMs?: number;
   readonly last?: { readonly data: T; readonly atMs: number; readonly isPartial?: true };
 }
+
+/** The node has refused the read, so its data is no longer shown. */
+export const isRefused = (state: Polled<unknown>['state']): boolean => state === 'denied' || state === 'loggedOut';
 
 type Read<T> = (signal: AbortSignal, previous: T | undefined, onProgress: (partial: T) => void) => Promise<T>;
 
@@ -30,7 +35,7 @@ export function usePoll<T>(target: string, revision: number, read: Read<T>): Pol
     void poll(read, polling.signal, (update) => {
       if (polling.signal.aborted) return;
       setStored((old) => {
-        if (old.target !== target || update.state === 'denied') return { ...update, target };
+        if (old.target !== target || isRefused(update.state)) return { ...update, target };
         // A complete result stays on screen until the next one is complete too.
         return update.last?.isPartial && old.last && !old.last.isPartial ? old : { ...old, ...update };
       });
@@ -64,9 +69,9 @@ async function poll<T>(read: Read<T>, signal: AbortSignal, report: (update: Poll
     } catch (error) {
       why = describeFailure(error);
       const state = stateAfter(error);
-      report({ state, why });
+      report({ state, why, failedAtMs: Date.now() });
       // Repeating a denied request would fill the node's log, or prompt for the password every second.
-      if (state === 'denied') return;
+      if (isRefused(state)) return;
     } finally {
       clearTimeout(overdue);
     }
@@ -79,5 +84,6 @@ async function poll<T>(read: Read<T>, signal: AbortSignal, report: (update: Poll
 function stateAfter(error: unknown): Polled<unknown>['state'] {
   if (!(error instanceof HttpError)) return 'stale';
   if (error.reason === 'WRONG_CLUSTER') return 'wrongCluster';
-  return error.status === 401 || error.status === 403 ? 'denied' : 'stale';
+  if (error.status === 401) return 'loggedOut';
+  return error.status === 403 ? 'denied' : 'stale';
 }

@@ -24,6 +24,7 @@ export class HttpError extends Error {
 function explain(status: number, { error = `the response has the status ${status}`, remedy = '', reason }: ErrorBody) {
   if (reason === 'WRONG_CLUSTER')
     return 'This address now leads to another cluster, which the page leaves alone. Restore the connection, or reload the page to switch.';
+  if (status === 401) return 'Your login is no longer valid: the password has changed, or the user has been removed.';
   if (status !== 503 && status !== 504) return `${toSentence(error)} ${remedy}`.trim();
   return reason
     ? `The node is overloaded (${reason}).`
