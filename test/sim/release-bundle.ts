@@ -19,9 +19,22 @@ export function checkOut(name: string, ...paths: readonly string[]): string {
 }
 
 /** Bundles today's `entry` with the source of a release, a commit or `CURRENT`. Returns `outfile`. */
-export async function bundleRelease(name: string, entry: string, outfile: string, workingTree = root): Promise<string> {
-  const project = name === CURRENT ? workingTree : checkOut(name, 'src', 'test/sim');
+export function bundleRelease(name: string, entry: string, outfile: string, workingTree = root): Promise<string> {
+  const project = projectOf(name, workingTree);
   if (name !== CURRENT) cpSync(join(root, entry), join(project, entry));
+  return bundle(project, entry, outfile);
+}
+
+/** Like `bundleRelease`, with the release's own `binary.ts`, because today's may name modules that the release lacks. */
+export function bundleNode(name: string, outfile: string, workingTree = root): Promise<string> {
+  return bundle(projectOf(name, workingTree), 'test/sim/binary.ts', outfile);
+}
+
+function projectOf(name: string, workingTree: string): string {
+  return name === CURRENT ? workingTree : checkOut(name, 'src', 'test/sim');
+}
+
+async function bundle(project: string, entry: string, outfile: string): Promise<string> {
   await build({
     entryPoints: [join(project, entry)],
     nodePaths: [join(root, 'node_modules')],

@@ -1,16 +1,14 @@
 import { join } from 'node:path';
 import { LAST_RELEASE } from '../../support/releases.ts';
-import { bundleRelease } from '../release-bundle.ts';
+import { bundleNode, bundleRelease } from '../release-bundle.ts';
 import { BUILDS, CANDIDATE } from './fleet.ts';
 
 /** Returns the paths that `loadFleets` takes. `candidate` is a release, a commit or `CURRENT`. */
 export function bundleFleetBuilds(candidate: string, folder: string, workingTree?: string): Promise<string[]> {
-  const bundle = (entry: string, suffix: string) => (release: string) => {
-    const name = release === CANDIDATE ? candidate : LAST_RELEASE.version;
-    return bundleRelease(name, entry, join(folder, `${release}-${suffix}.cjs`), workingTree);
-  };
+  const nameOf = (build: string) => (build === CANDIDATE ? candidate : LAST_RELEASE.version);
+  const entry = 'test/sim/fleets/library.ts';
   return Promise.all([
-    ...BUILDS.map(bundle('test/sim/fleets/library.ts', 'client')),
-    ...BUILDS.map(bundle('test/sim/binary.ts', 'node')),
+    ...BUILDS.map((build) => bundleRelease(nameOf(build), entry, join(folder, `${build}-client.cjs`), workingTree)),
+    ...BUILDS.map((build) => bundleNode(nameOf(build), join(folder, `${build}-node.cjs`), workingTree)),
   ]);
 }
