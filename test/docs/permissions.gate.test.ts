@@ -10,7 +10,8 @@ import { basicAuth, textLogin } from '../support/users.ts';
 
 /**
  * Follows docs/guides/permissions.md on a three-node cluster. A fence that is marked `permissions.json` replaces that
- * file, `cluster.json` adds settings and restarts the nodes, and `tested` runs the commands and compares their output.
+ * file, `added` adds to it, `cluster.json` adds settings and restarts the nodes, and `tested` runs the commands and
+ * compares their output.
  */
 
 const root = resolve(import.meta.dirname, '../..');
@@ -27,16 +28,37 @@ const countLines = (text: string) => cluster.lines().filter((line) => line.inclu
 const logins = () => new Map(readFileSync(fileIn('users.txt'), 'utf8').trim().split('\n').map(splitLogin));
 const splitLogin = (line: string) => line.split(':') as [user: string, password: string];
 
+interface Permissions {
+  readonly users: Readonly<Record<string, object>>;
+  readonly enforce?: boolean;
+}
+
+const readPermissions = (): Permissions => JSON.parse(readFileSync(fileIn('permissions.json'), 'utf8'));
+
+/** The edits of the permissions file that the guide describes in words, by the words that ask for them. */
+const EDITS: Readonly<Record<string, (file: Permissions) => Permissions>> = {
+  'by changing its entry to `{}`': (file) => ({ ...file, users: { ...file.users, anonymous: {} } }),
+  'Fix the permissions': (file) => ({
+    ...file,
+    users: { ...file.users, shop: { ...file.users.shop, read: ['config:'] } },
+  }),
+  'Remove the user `anonymous` and the `enforce` setting': ({ users: { anonymous: _, ...users } }) => ({ users }),
+};
+
 /** @param onCode called at each JavaScript example, which shows how an application gets its password */
 async function followSection(heading: string, onCode = async () => {}, hasFiles = false): Promise<void> {
   const section = guide.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
-  const fences = [...section.matchAll(/^```(.+)\n([\s\S]*?)^```$/gm)];
+  const fences = [...section.matchAll(/([\s\S]*?)^```(.+)\n([\s\S]*?)^```$/gm)];
   expect(fences.length).toBeGreaterThan(0);
   let isEnabled = hasFiles;
-  for (const [, kind, text = ''] of fences) {
+  const edit = (change: (file: Permissions) => Permissions) =>
+    writePermissions(JSON.stringify(change(readPermissions())), isEnabled);
+  for (const [, prose = '', kind, text = ''] of fences) {
+    for (const [words, change] of Object.entries(EDITS)) if (prose.includes(words)) await edit(change);
     if (kind === 'js') await onCode();
     else if (kind === 'console tested') await runCommands(text);
     else if (kind === 'json permissions.json') await writePermissions(text, isEnabled);
+    else if (kind === 'json added') await edit((file) => ({ ...file, ...JSON.parse(`{${text}}`) }));
     else if (kind === 'json cluster.json') await restartWith(JSON.parse(text));
     else throw new Error(`the test cannot follow a block of ${kind}`);
     isEnabled ||= kind === 'json cluster.json';
@@ -146,6 +168,7 @@ describe.skipIf(!hasTools)('docs/guides/permissions.md', () => {
     expect(await converse(cluster.node(1).clientPort, 'get shop:visits\r\n')).toBe('CLIENT_ERROR unauthenticated\r\n');
     expect(countLines('permission not enforced: user shop lacks read permission for key')).toBeGreaterThan(0);
     expect(countLines('permission denied')).toBe(0);
+    expect(Object.keys(readPermissions())).toEqual(['users']);
 
     await Promise.all(cluster.nodes.map(({ id }) => cluster.kill(id, 'SIGTERM')));
     const entries = readdirSync(fileIn('data'), { recursive: true, withFileTypes: true });
