@@ -78,12 +78,12 @@ async function restartWith(settings: object): Promise<void> {
   for (const { id } of cluster.nodes) {
     await cluster.kill(id, 'SIGTERM');
     await cluster.start(id);
-    const report = await until('a healthy cluster', async () => {
-      const { code, stdout } = await cluster.command('status', '--strict');
-      return code === 0 ? stdout : undefined;
-    });
-    expect(report.includes('Warning: the permissions differ'), report).toBe(id < cluster.nodes.length);
+    const { code, stdout } = await cluster.command('status', '--wait', '45');
+    expect(code, stdout).toBe(0);
+    expect(stdout.includes('Warning: the permissions differ'), stdout).toBe(id < cluster.nodes.length);
   }
+  // Until every node has the files, one differs from the majority, which fails `--strict`.
+  await until('a healthy cluster', async () => (await cluster.command('status', '--strict')).code === 0 || undefined);
 }
 
 async function runCommands(text: string): Promise<void> {
