@@ -40,7 +40,7 @@ const EDITS: Readonly<Record<string, (file: Permissions) => Permissions>> = {
   'by changing its entry to `{}`': (file) => ({ ...file, users: { ...file.users, anonymous: {} } }),
   'Fix the permissions': (file) => ({
     ...file,
-    users: { ...file.users, shop: { ...file.users.shop, read: ['config:'] } },
+    users: { ...file.users, shop: { ...file.users['shop'], read: ['config:'] } },
   }),
   'Remove the user `anonymous` and the `enforce` setting': ({ users: { anonymous: _, ...users } }) => ({ users }),
 };
