@@ -12,6 +12,9 @@ const { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, wr
  * replaced atomically, entry points last, and the files of the previous build are kept.
  *
  *   node scripts/build.js [--clean]     builds in any case, and leaves nothing of earlier builds, as in a package
+ *
+ * `npm ci` and an installation from a Git URL run this file as `postprepare`. As `prepare`, it would make npm warn
+ * everyone who installs the tarball, although npm never runs it there.
  */
 const OUT = 'dist';
 const NEW = 'build/dist';

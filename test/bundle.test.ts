@@ -112,3 +112,8 @@ describe('the software bill of materials', () => {
     expect(JSON.stringify(sbom)).not.toMatch(/timestamp|serialNumber|:\/\//);
   });
 });
+
+it('the package has no script that npm asks to approve when it installs the tarball', () => {
+  const { scripts } = JSON.parse(readFileSync(join(DIST, '../package.json'), 'utf8'));
+  expect(['preinstall', 'install', 'postinstall', 'prepare'].filter((name) => name in scripts)).toEqual([]);
+});

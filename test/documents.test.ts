@@ -185,8 +185,7 @@ function packagedFiles(): string[] {
     cwd: root,
     encoding: 'utf8',
   });
-  // Some versions of npm run `prepare` despite --ignore-scripts, and its output comes first.
-  const [{ files }]: [{ files: { path: string }[] }] = JSON.parse(json.slice(json.search(/^\[$/m)));
+  const [{ files }]: [{ files: { path: string }[] }] = JSON.parse(json);
   return files.map(({ path }) => path);
 }
 
