@@ -55,13 +55,13 @@ describe('a flood of pipelines', () => {
       for (const node of cluster.nodes) limitCpu(cluster, node, 10);
       // Two seconds of work.
       const replyCounts = flood(cluster.first, 100);
-      // A cold node takes itself for ten times as fast, until it has measured its first window.
-      cluster.run(3000);
+      // A cold node takes itself for ten times as fast, until it has measured its first window and worked that off.
+      cluster.run(5000);
       const latenciesMs = cluster.keepWriting(cluster.first, 250);
       cluster.run(6000);
       expect(latenciesMs.length).toBeGreaterThan(20);
       expect(Math.max(...latenciesMs)).toBeLessThan(1000);
-      expect(replyCounts.reduce((sum, count) => sum + count)).toBeGreaterThan(0.9 * 90_000);
+      expect(replyCounts.reduce((sum, count) => sum + count)).toBeGreaterThan(0.9 * 110_000);
       expect(Math.min(...replyCounts)).toBeGreaterThan(Math.max(...replyCounts) / 2);
       expect(cluster.elections).toBe(0);
     }),
