@@ -107,8 +107,15 @@ it.for([
   'no recent write is rejected as late under $name',
   async ({ name, clients, depth, secure, isThrottled }, { skip }) => {
     const { cluster, follower } = await start({ secure, settings: { limits: { storeBytesMax: 2 ** 32 } } });
-    if (isThrottled) onTestFinished(throttle(cluster, follower, depth === 1 ? ACCEPTING_MS : undefined));
     const open = connectorOf(cluster, follower, secure);
+    // A node that has only just caught up may reject a write as late.
+    const writeOnce = async () => {
+      const counts: Record<string, number> = {};
+      await write(open(), 1, 0, counts);
+      return counts;
+    };
+    await expect.poll(writeOnce).toHaveProperty('204');
+    if (isThrottled) onTestFinished(throttle(cluster, follower, depth === 1 ? ACCEPTING_MS : undefined));
     const endMs = performance.now() + LOAD_MS;
     const counts: Record<string, number> = {};
     const closeTimesMs = [performance.now()];
