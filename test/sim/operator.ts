@@ -138,7 +138,8 @@ export class Operator {
    * that knows the membership, from its own disk or from a peer.
    */
   #hasStaleConfig({ id, listed, running }: SimNode, members: readonly NodeId[]): boolean {
-    if (running === null || !running.replica.status().healthProblem.includes('configuration file')) return false;
+    if (running === null) return false;
+    if (!['nodeListConflict', 'addressMismatch'].includes(running.replica.status().healthProblemCode)) return false;
     const logged = running.replica.core.configurations.current.details.map((detail) => detail.id);
     return !this.#nodes.some(({ id: other, core }) => {
       if (other === id || core === null || !members.includes(other)) return false;
