@@ -355,7 +355,7 @@ export class LockLease {
   }
 
   #expire(): void {
-    this.#markLost(`it could not be renewed within ${this.#item.ttlSeconds} s`);
+    this.#markLost(`it could not be renewed in time, with a TTL of ${this.#item.ttlSeconds} s`);
   }
 
   #markLost(reason: string): void {

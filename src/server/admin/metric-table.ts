@@ -274,7 +274,7 @@ const COUNTERS: MetricTable<number> = {
   ),
   raftkv_client_sessions_refused_total: clientCounter(
     'sessions_refused',
-    'Number of client sessions that could not be opened because the cluster had reached its session limit.',
+    'Number of client sessions that a full session table refused. From cluster level 7, it evicts instead.',
   ),
   raftkv_client_received_bytes_total: clientCounter('bytes_read', 'Bytes received from clients.'),
   raftkv_client_sent_bytes_total: clientCounter('bytes_written', 'Bytes sent to clients.'),
