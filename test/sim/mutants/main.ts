@@ -18,14 +18,13 @@ import type { Mutant } from './mutant.ts';
 import { copyProject, root, writeSources } from './patched.ts';
 import { typeErrorsIn } from './type-check.ts';
 
-/**
- * npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J]
- *
- * Plants each bug in a copy of the source, and verifies that the simulator, or the test or saved finding that the
- * mutant names, detects it. An undetected bug means that the simulator lacks a fault or a check.
- *
- * The seed that last detected a bug is tried first. Those seeds are only a cache, which Git ignores.
- */
+const HELP = `npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J]
+
+Plants each bug in a copy of the source, and verifies that the simulator, or the test or saved finding that the
+mutant names, detects it. An undetected bug means that the simulator lacks a fault or a check.
+
+The seed that last detected a bug is tried first. Those seeds are only a cache, which Git ignores.`;
+
 const { values: options } = parseArgs({
   options: {
     only: { type: 'string', default: '' },
@@ -33,8 +32,13 @@ const { values: options } = parseArgs({
     seeds: { type: 'string', default: '5000' },
     from: { type: 'string', default: '1' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
+    help: { type: 'boolean', default: false },
   },
 });
+if (options.help) {
+  console.log(HELP);
+  process.exit(0);
+}
 
 interface Finding {
   readonly mutant: Mutant;
