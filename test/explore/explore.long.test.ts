@@ -1,15 +1,6 @@
 /** Runs `npm run explore` and `npm run findings` in a clone, in which the tests plant bugs and change generators. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import {
-  appendFileSync,
-  cpSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -82,21 +73,24 @@ it.each([
 });
 
 it('a known finding is worse if the client then rejects every call for a minute', () => {
-  // With the source of 1.3.0, this program has writes that are resent twice and then time out.
+  // With the client of 1.3.0, this program has writes that are resent twice and then time out.
   const known = join(clone, 'test/explore/known/clients-335.json');
   cpSync(known.replace('/known/', '/fixed/'), known);
-  rmSync(join(clone, 'src'), { recursive: true });
-  cpSync(join(checkOut('1.3.0', 'src'), 'src'), join(clone, 'src'), { recursive: true });
-  // The simulator imports the base level, which 1.3.0 lacks.
-  appendFileSync(join(clone, 'src/base/versions.ts'), 'export const baseLevel = () => FIRST_LEVEL;\n');
+  // Only the client is old, because the simulator needs today's source.
+  cpSync(join(checkOut('1.3.0', 'src'), 'src'), join(clone, 'old/src'), { recursive: true });
+  const entry = readFileSync(join(clone, 'test/sim/comparison/library.ts'), 'utf8');
+  for (const file of entry.match(/src\/[^']+\.ts/g) ?? []) {
+    rmSync(join(clone, file));
+    symlinkSync(join(clone, 'old', file), join(clone, file));
+  }
   const insertAfter = (file: string, anchor: string, code: string) => {
     const path = join(clone, file);
     const source = readFileSync(path, 'utf8');
     expect(source).toContain(anchor);
     writeFileSync(path, source.replace(anchor, `${anchor} ${code}`));
   };
-  const failover = 'src/client/nodes/failover.ts';
-  insertAfter('src/client/nodes/call.ts', '#attemptCount = 0;', 'get attempts() { return this.#attemptCount; }');
+  const failover = 'old/src/client/nodes/failover.ts';
+  insertAfter('old/src/client/nodes/call.ts', '#attemptCount = 0;', 'get attempts() { return this.#attemptCount; }');
   insertAfter(failover, '#hasFailedSinceServed = false;', '#rejectsUntilMs = 0;');
   insertAfter(
     failover,
