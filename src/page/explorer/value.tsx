@@ -1,4 +1,5 @@
-import { type MutableRef, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import type { RefObject } from 'preact';
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { bytesText } from '../../base/format.ts';
 import type { Draft } from '../editing/state.ts';
 import type { FormView } from '../editing/view.ts';
@@ -18,7 +19,7 @@ export interface FieldProps {
 interface ValueProps extends FieldProps {
   readonly dispatch: Dispatch;
   /** Receives the editor. */
-  readonly editor: MutableRef<TextEditor | null>;
+  readonly editor: RefObject<TextEditor | null>;
 }
 
 /** Enough to recognize a format by its header. */
