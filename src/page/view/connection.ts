@@ -23,8 +23,16 @@ export function connectToFeed(
     const wasRefused = source.readyState === EventSource.CLOSED;
     source.close();
     clearTimeout(watchdog);
-    onDisconnected(wasRefused ? await fetchRefusal() : null);
-    setTimeout(() => connectToFeed(onView, onDisconnected), RECONNECT_DELAY_MS);
+    retryAfter(wasRefused ? await fetchRefusal() : null);
+  };
+  // While the node refuses, only `fetchRefusal` asks, so that a retry costs one request and one failed login.
+  const retryAfter = (refusal: FeedRefusal | null) => {
+    onDisconnected(refusal);
+    setTimeout(async () => {
+      const nextRefusal = refusal && (await fetchRefusal());
+      if (nextRefusal === null) connectToFeed(onView, onDisconnected);
+      else retryAfter(nextRefusal);
+    }, RECONNECT_DELAY_MS);
   };
   let watchdog = setTimeout(fail, FEED_IDLE_TIMEOUT_MS);
   source.addEventListener('error', fail);
