@@ -37,7 +37,11 @@ export class Link {
 
   /** Shortens the pages of listings, which would otherwise take thousands of items to fill. */
   limitPages(itemsMax: number): void {
-    this.editRequest = (request) => request.replace(/^list .*/gm, `$& L${itemsMax}`);
+    const limit = (line: string) => {
+      const [flag = '', requested = itemsMax] = / L(\d+)(?= |$)/.exec(line) ?? [];
+      return `${line.replace(flag, '')} L${Math.min(Number(requested), itemsMax)}`;
+    };
+    this.editRequest = (request) => request.replace(/^list .*/gm, limit);
   }
 
   /** Makes the nodes answer `ERROR` to a command, as older ones do. */
