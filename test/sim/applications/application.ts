@@ -215,7 +215,9 @@ export class Application {
     { mayFailWith = [], isExcused, key }: CallOptions,
   ): boolean {
     if (mayFailWith.includes(code) || isExcused?.(code)) return true;
-    if (code === 'ACCESS_REFUSED') return this.disturbedMs(sinceMs, ['denied'], key) > 0;
+    // A new password or grant works only once a leader has heard of it, so an outage prolongs a denial.
+    if (code === 'ACCESS_REFUSED')
+      return this.disturbedMs(this.#stage.disturbances.outageStartMs(sinceMs), ['denied'], key) > 0;
     if (code !== 'NOT_DONE' && code !== 'OUTCOME_UNKNOWN') return false;
     // "A write's response is lost, and its session has ended." The calls that depend on that write fail with it.
     const isLostResponse = code === 'OUTCOME_UNKNOWN' || /could not be confirmed|an earlier save/.test(message);

@@ -38,6 +38,12 @@ export class Disturbances {
     return Math.max(0, ...this.#all.map(({ kind, user, untilMs }) => (kind === 'outage' && !user ? untilMs : 0)));
   }
 
+  /** When the outage of the whole cluster that was in effect at `atMs` began. Without one, `atMs`. */
+  outageStartMs(atMs: number): number {
+    const outages = this.#all.filter(({ kind, user, untilMs }) => kind === 'outage' && !user && untilMs > atMs);
+    return Math.min(atMs, ...outages.map(({ fromMs }) => fromMs));
+  }
+
   /** For how much of the period a disturbance of these kinds affected the user. Null stands for any user. */
   totalMs(
     kinds: readonly DisturbanceKind[],
