@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts';
-import { isMember, members } from '../../raft/state/configuration.ts';
+import { findMemberDetail, isMember, members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
 import { NO_PROBLEM } from '../../transport/types.ts';
@@ -126,12 +126,18 @@ export class ClusterFeed implements SampleHandler {
     this.#cancelFlushTimer = clock.after(FLUSH_POLL_INTERVAL_MS, this.#pollFlushCount);
   };
 
-  /** Returns, for every other member, whether this node is connected to it. */
+  /**
+   * Returns, for every other member, whether this node is connected to it. A node that is being added never counts as
+   * disconnected: it serves nobody yet, and reconnects when it learns the cluster's id.
+   */
   #peerConnectivity(): Map<NodeId, boolean> {
     const monitor = this.#monitor;
     if (monitor === null) return new Map();
-    const others = members(monitor.configuration).filter((id) => id !== this.#options.nodeId);
-    return new Map(others.map((id) => [id, monitor.isConnected(id)]));
+    const { configuration } = monitor;
+    const isBeingAdded = (id: NodeId) => findMemberDetail(configuration, id)?.joins && !this.#knownVoters.has(id);
+    const others = members(configuration).filter((id) => id !== this.#options.nodeId);
+    const counted = others.filter((id) => monitor.isConnected(id) || !isBeingAdded(id));
+    return new Map(counted.map((id) => [id, monitor.isConnected(id)]));
   }
 
   /**

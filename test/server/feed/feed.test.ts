@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { PeerMonitor } from '../../../src/replica/peers/peer-monitor.ts';
 import { ClusterFeed } from '../../../src/server/feed/feed.ts';
 import { createMetricsReader } from '../../../src/server/feed/reading.ts';
-import type { ClusterView } from '../../../src/server/feed/types.ts';
+import { type ClusterView, HISTORY_STEP_MS } from '../../../src/server/feed/types.ts';
 import { addressOf, Cluster, ELECTION_MS, FRAME_KIND } from '../../replica/cluster.ts';
 import { contextOf, loopOf } from '../../replica/support.ts';
 
@@ -195,6 +195,24 @@ describe('the cluster feed', () => {
     await all.cluster.run(2_050);
     expect(stepsIn(second.views[0])).toEqual([3, 3, 3]);
     for (const feed of all.feeds.values()) feed.stop();
+  });
+
+  it('records the outages of a new node only once it has been added', async () => {
+    const all = await WatchedCluster.start();
+    const { cluster } = all;
+    await cluster.run(2 * HISTORY_STEP_MS);
+    await cluster.startEmpty(4);
+    const added = cluster
+      .replica(1)
+      .changeMembers({ op: 'add', id: 4, address: addressOf(4), joins: true, replaces: 0 });
+    await cluster.run(4 * ELECTION_MS);
+    await added;
+    cluster.partition(1, 4);
+    await cluster.run(50);
+    cluster.heal(1, 4);
+    const { views } = all.watch(1);
+    await cluster.run(500);
+    expect(views[0]?.nodes[0]?.sample?.past?.outages).toMatchObject([{ id: 4, durationMs: expect.closeTo(50, -2) }]);
   });
 
   it("reports a peer's stalls", async () => {
