@@ -53,8 +53,8 @@ describe.skipIf(!hasBrowser)(`access to the data page (skipped without ${CHROMIU
     expect(await shows(page, /confidential|read-only access|CAS/)).toBe(false);
     site.setUsers({ ...USERS, [user]: { write: ['shop:'] } });
     await see(page, 'New item');
-    await press(page, 'Try again');
     await expect.poll(() => textOf(page)).toBe('confidential!');
+    expect(await shows(page, /do not have access/)).toBe(false);
   });
 
   it('shows neither data nor grants to a user who has been removed', async () => {

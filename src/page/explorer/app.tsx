@@ -31,7 +31,7 @@ export function App() {
 
 interface Props extends Connection {
   readonly identityPoll: Polled<unknown>;
-  /** Counts the clicks on "Try again" and "Log in". */
+  /** Counts the clicks on "Try again" and "Log in", and the changes of the grants. */
   readonly retries: number;
   readonly retry: () => void;
 }

@@ -21,7 +21,10 @@ export function useConnection() {
   const polled = usePoll('identity', retries, async (signal) => {
     const identity = await readIdentity(connection.current?.send ?? login.send, signal);
     const send = connection.current?.send ?? pinToCluster(login.send, identity.cluster.id);
+    const knownGrants = (connection.current?.identity ?? identity).grants;
     connection.current = { identity, send };
+    // A read that was denied is not repeated until there is a reason to expect another answer.
+    if (JSON.stringify(identity.grants) !== JSON.stringify(knownGrants)) setRetries((count) => count + 1);
   });
   async function retry() {
     await login.renew();
