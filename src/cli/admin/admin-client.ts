@@ -3,7 +3,7 @@ import { lookupHostOnce } from '../../base/names.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';
-import { findCertificateFlaw, findTlsMistake, isHangUp, probeTls, TLS_NOT_SET } from '../../client/nodes/socket.ts';
+import { findCertificateFlaw, findTlsMistake, isHangUp, requiresTls, TLS_NOT_SET } from '../../client/nodes/socket.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import type { FailureBody } from '../../server/admin/responses.ts';
@@ -37,7 +37,6 @@ import {
 
 /** Idle time before TCP keepalive probes start. A machine that disappears never closes its connections. */
 const KEEPALIVE_DELAY_MS = 10_000;
-const TLS_PROBE_TIMEOUT_MS = 1_000;
 const TLS_PROBE_REQUEST = 'GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
 /** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
@@ -204,10 +203,8 @@ async function requestHttp(
       // Every POST comes after a GET, which would have found out.
       if (post !== undefined || !isHangUp(error)) throw error;
       const target = { address: { host: node.host, port: node.adminPort }, lookup: lookupHostOnce };
-      throw await new Promise<Error>((resolve) => {
-        const onTls = () => resolve(new NodeFailure('TLS_REFUSED', TLS_NOT_SET));
-        probeTls(target, TLS_PROBE_REQUEST, TLS_PROBE_TIMEOUT_MS, onTls).once('close', () => resolve(error));
-      });
+      const isTls = await requiresTls(target, TLS_PROBE_REQUEST);
+      throw isTls ? new NodeFailure('TLS_REFUSED', TLS_NOT_SET) : error;
     });
   }
   const https = await import('node:https');

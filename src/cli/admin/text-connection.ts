@@ -4,7 +4,14 @@ import { LIMIT_REMEDIES, RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
 import { reasonOfReply } from '../../client/nodes/outcomes.ts';
-import { findTlsMistake, openSocket, type TlsSettingNames } from '../../client/nodes/socket.ts';
+import {
+  findTlsMistake,
+  isHangUp,
+  openSocket,
+  requiresTls,
+  TLS_NOT_SET,
+  type TlsSettingNames,
+} from '../../client/nodes/socket.ts';
 import { TLS_REMEDY } from '../../client/nodes/tls-check.ts';
 import { keyText } from '../terminal/output.ts';
 import { type Current, currentLogin, currentOf, type ServerLogin, switchLogin } from './credentials.ts';
@@ -177,6 +184,7 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
   let tlsMistake: string | null = null;
+  let hasHungUpOnPlainText = false;
   const tlsOptions = currentOf(tls);
   const socket = openSocket({ address }, tlsOptions, true);
   const fail = (error: unknown) => {
@@ -207,6 +215,7 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
   });
   const diagnose = (error: Error | null) => {
     if (socket.bytesRead > 0) return;
+    hasHungUpOnPlainText = tlsOptions === null && isHangUp(error);
     const mistake = findTlsMistake(socket, error, tlsOptions?.cert !== undefined, access.tlsSettingNames);
     if (mistake?.kind === 'tls-refused') tlsMistake ??= mistake.message;
   };
@@ -215,7 +224,8 @@ function openConnection(access: ServerAccess, isQuiet: boolean): TextConnection 
     diagnose(error);
     closeReason = error.message.trim();
   });
-  socket.on('close', () => {
+  socket.on('close', async () => {
+    if (hasHungUpOnPlainText && (await requiresTls({ address }, 'mn\r\n'))) tlsMistake = TLS_NOT_SET;
     failure ??=
       tlsMistake === null
         ? new ConnectionError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, remedy)

@@ -137,6 +137,16 @@ export function probeTls(target: SocketTarget, request: string, timeoutMs: numbe
   });
 }
 
+/** How long a command that has already failed waits to learn why. */
+const PROBE_TIMEOUT_MS = 1_000;
+
+/** Resolves with the verdict of `probeTls`. */
+export function requiresTls(target: SocketTarget, request: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    probeTls(target, request, PROBE_TIMEOUT_MS, () => resolve(true)).once('close', () => resolve(false));
+  });
+}
+
 /** Where the user has configured the CA, and the client's certificate and key. */
 export interface TlsSettingNames {
   readonly ca: string;

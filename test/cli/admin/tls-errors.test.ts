@@ -172,6 +172,12 @@ it('`status` says that the nodes require TLS if the configuration lacks tls', as
   expect(stdout + stderr).not.toMatch(/connection lost|no leader/);
 });
 
+it('a command on the client port says that the nodes require TLS if the configuration lacks tls', async () => {
+  await serveNode('mutual');
+  removeTlsSetting();
+  expect((await run('usage')).stderr).toMatch(/the node requires TLS, but tls is not set.*TLS_REFUSED/s);
+});
+
 it('`status` does not ask for TLS if a proxy accepts both TLS and plain text, and its node is down', async () => {
   const HANDSHAKE_RECORD = 22;
   const terminator = createServer(identityOf('node-2'), (socket) =>
