@@ -6,6 +6,8 @@ export interface Operations {
   incr(key: string): Promise<unknown>;
   /** Atomically stores an item and adds 1 to a counter. */
   order(key: string, value: string, counter: string): Promise<unknown>;
+  /** Like `order`, but fails instead of taking the counter beyond `STOCK`. */
+  sell(key: string, value: string, counter: string): Promise<unknown>;
   update(key: string, change: (value: string | null) => string): Promise<unknown>;
   lockAndRelease(key: string): Promise<unknown>;
 }
@@ -32,6 +34,8 @@ export const CLIENTS = 8;
 export const COUNTER = 'counter';
 export const VALUE = 'x'.repeat(100);
 export const LOCK_TTL_SECONDS = 10;
+/** Lasts for any round. */
+export const STOCK = 1_000_000_000;
 
 const addOne = (value: string | null) => `${Number(value) + 1}`;
 
@@ -42,6 +46,7 @@ export const PATTERNS: readonly Pattern[] = [
   { label: '`get`', callers: 64, call: (client, key) => client.get(key) },
   { label: '`incr` of one key', callers: 64, counts: true, call: (client) => client.incr(COUNTER) },
   { label: 'Orders', callers: 64, counts: true, call: (client, key) => client.order(key, VALUE, COUNTER) },
+  { label: 'Selling one product', callers: 64, counts: true, call: (client, key) => client.sell(key, VALUE, COUNTER) },
   { label: '`update` of one key', callers: 64, counts: true, call: (client) => client.update(COUNTER, addOne) },
   { label: 'Separate locks', callers: 64, call: (client, key) => client.lockAndRelease(`lock:${key}`) },
   { label: 'One lock', callers: 16, call: (client) => client.lockAndRelease('lock') },

@@ -1,7 +1,7 @@
 import type * as Library from '../../../src/library/main.ts';
 import { HOST } from '../compare/processes.ts';
 import { startRaftkv } from '../compare/systems.ts';
-import { CLIENTS, LOCK_TTL_SECONDS, type Operations, type Store } from './patterns.ts';
+import { CLIENTS, LOCK_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
 
 const { connect, lock }: typeof Library = await import(new URL('../../../dist/library.js', import.meta.url).href);
 
@@ -22,6 +22,11 @@ function operationsOf(client: Library.RaftkvClient): Operations {
       client.transact(async (transaction) => {
         transaction.set(key, value);
         transaction.sum(counter, 1);
+      }),
+    sell: (key, value, counter) =>
+      client.transact(async (transaction) => {
+        transaction.set(key, value);
+        transaction.sum(counter, 1, { max: STOCK });
       }),
     update: (key, change) => client.update(key, change),
     lockAndRelease: async (key) => (await lock(client, key, { ttlSeconds: LOCK_TTL_SECONDS })).release(),

@@ -5,11 +5,14 @@ import { Redis } from 'ioredis';
 import { until } from '../../../test/support/cluster.ts';
 import { freePorts, HOST, run } from '../compare/processes.ts';
 import { startRedisServer } from '../compare/systems.ts';
-import { CLIENTS, LOCK_TTL_SECONDS, type Operations, type Store } from './patterns.ts';
+import { CLIENTS, LOCK_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
 
 /** Scripts, because WATCH does not work on a connection that several callers share. */
 const SET_IF_EQUAL = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('SET', KEYS[1], ARGV[2])";
 const DELETE_IF_EQUAL = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])";
+const SELL = `if tonumber(redis.call('GET', KEYS[2])) >= ${STOCK} then return redis.error_reply('sold out') end
+  redis.call('SET', KEYS[1], ARGV[1])
+  return redis.call('INCR', KEYS[2])`;
 /** Redis has no queue for a lock, so waiters poll. */
 const LOCK_RETRY_MS = 5;
 const WAITAOF_VERSION_MIN = '7.2';
@@ -75,6 +78,7 @@ function operationsOf(redis: Redis, untilReplicated: (() => Promise<unknown>) | 
     set: (key, value) => redis.set(key, value).then(untilReplicated),
     incr: (key) => redis.incr(key).then(untilReplicated),
     order: (key, value, counter) => redis.multi().set(key, value).incr(counter).exec().then(untilReplicated),
+    sell: (key, value, counter) => redis.eval(SELL, 2, key, counter, value).then(untilReplicated),
     async update(key, change) {
       for (;;) {
         const value = await redis.get(key);

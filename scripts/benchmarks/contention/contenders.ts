@@ -16,6 +16,8 @@ export interface Contender {
   withLock(key: string, work: () => Promise<void>): Promise<void>;
   /** Reads a number and writes the next one, retrying after a conflict. */
   update(key: string): Promise<unknown>;
+  /** Adds 1 to a number, but fails instead of taking it beyond `stock`. */
+  sell(key: string, stock: number): Promise<unknown>;
   read(key: string): Promise<number>;
   close(): Promise<void>;
 }
@@ -26,6 +28,7 @@ export async function connectRaftkv(port: number): Promise<Contender> {
   return {
     withLock: (key, work) => lock(store, key, { ttlSeconds: LOCK_TTL_SECONDS }, work),
     update: (key) => store.update(key, (text) => `${Number(text) + 1}`),
+    sell: (key, stock) => store.incr(key, 1, { max: stock }),
     read: async (key) => Number(await store.get(key)),
     close: () => store.close(),
   };
@@ -43,20 +46,23 @@ export async function connectEtcd(port: number): Promise<Contender> {
     const item = Buffer.isBuffer(found) ? decode(found) : undefined;
     return { version: Number(item?.get(4) ?? 0), count: Number(item?.get(5) ?? 0) };
   };
+  const addOne = async (key: string, max: number) => {
+    for (;;) {
+      const { count, version } = await readItem(key);
+      if (count >= max) throw new Error('sold out');
+      const compare = { 3: key, 4: version };
+      const success = { 2: { 1: key, 2: `${count + 1}` } }; // request_put
+      if ((await call(session, 'etcdserverpb.KV/Txn', { 1: compare, 2: success })).get(2)) return; // succeeded
+    }
+  };
   return {
     async withLock(name, work) {
       const key = (await call(session, 'v3lockpb.Lock/Lock', { 1: name, 2: leaseId })).get(2);
       await work();
       await call(session, 'v3lockpb.Lock/Unlock', { 1: String(key) });
     },
-    async update(key) {
-      for (;;) {
-        const { count, version } = await readItem(key);
-        const compare = { 3: key, 4: version };
-        const success = { 2: { 1: key, 2: `${count + 1}` } }; // request_put
-        if ((await call(session, 'etcdserverpb.KV/Txn', { 1: compare, 2: success })).get(2)) return; // succeeded
-      }
-    },
+    update: (key) => addOne(key, Number.POSITIVE_INFINITY),
+    sell: addOne,
     read: async (key) => (await readItem(key)).count,
     async close() {
       await call(session, 'etcdserverpb.Lease/LeaseRevoke', { 1: leaseId });

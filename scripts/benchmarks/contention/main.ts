@@ -18,6 +18,8 @@ const ROUND_MS = quick ? 20 : 3000;
 const WARM_UP_ROUNDS = quick ? 0 : 5;
 const CLIENT_COUNTS = quick ? [8] : [8, 64];
 const HOLD_MS = 1;
+/** Lasts for any round. */
+const STOCK = 1_000_000_000;
 
 interface Workload {
   call(client: Contender): Promise<unknown>;
@@ -37,6 +39,7 @@ function lockWorkload(key: string): Workload {
 const WORKLOADS: Readonly<Record<string, (key: string) => Workload>> = {
   'One lock': lockWorkload,
   '`update` of one key': (key) => ({ call: (client) => client.update(key), count: (client) => client.read(key) }),
+  'Selling one product': (key) => ({ call: (client) => client.sell(key, STOCK), count: (client) => client.read(key) }),
 };
 
 type Store = System & { connect(port: number): Promise<Contender> };
