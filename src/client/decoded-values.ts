@@ -67,6 +67,16 @@ export class DecodedValues {
     return value;
   }
 
+  /**
+   * Like `checkWrite`, if one JSON value was read and this is the only write. Searching many fractions is slow, and the
+   * numbers that are written back as they were need no search.
+   */
+  checkUpdate(json: string): Uint8Array {
+    const stored = this.#unsearched[0]?.text ?? '';
+    if (findRoundedNumbers(changedPartOf(stored, json)).length === 0) this.#unsearched.shift();
+    return this.checkWrite(Buffer.from(json));
+  }
+
   #recordRoundedNumbers({ key, text }: DecodedJson): void {
     if (findRoundedNumbers(text).length === 0) return;
     // Digits in a string are not decoded. Removing the strings is slow, so it only confirms a finding.
@@ -81,6 +91,16 @@ export class DecodedValues {
       }
     }
   }
+}
+
+/** Leaves out the start and the end that the texts share. It cuts only at commas, and thus never within a number. */
+function changedPartOf(stored: string, written: string): string {
+  let [start, end] = [0, stored.length];
+  const shift = written.length - stored.length;
+  while (start < end && stored.charCodeAt(start) === written.charCodeAt(start)) start++;
+  while (end > start && stored.charCodeAt(end - 1) === written.charCodeAt(end - 1 + shift)) end--;
+  const nextComma = stored.indexOf(',', end);
+  return stored.slice(stored.lastIndexOf(',', start - 1) + 1, nextComma === -1 ? undefined : nextComma);
 }
 
 function findRoundedNumbers(json: string): string[] {

@@ -82,7 +82,7 @@ export class Transactions {
     return this.#enqueueUpdate(key, options, scope, (stored) => {
       const decoded = new DecodedValues();
       const result = checkChangeResult(change(decoded.json(key, stored)));
-      return { result, value: result === null ? null : decoded.checkWrite(toBytes(toJson(key, result))) };
+      return { result, value: result === null ? null : decoded.checkUpdate(toJson(key, result)) };
     });
   }
 

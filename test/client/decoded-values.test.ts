@@ -37,6 +37,15 @@ describe('a JSON number that a double cannot hold', () => {
     expect(await store.get('order')).toBe(stored);
   });
 
+  it('is not rounded wherever it stands, and whatever else changes', async () => {
+    for (const [position, changed] of [0, 1, 2].flatMap((i) => [0, 1, 2, 3].map((j) => [i, j] as const))) {
+      if (position === changed) continue;
+      await store.set('order', `[${[0, 1, 2].map((i) => (i === position ? '9007199254740993' : '0.5'))}]`);
+      const update = store.updateJson<number[]>('order', (numbers) => Object.assign(numbers ?? [], { [changed]: 7 }));
+      await expect(update).rejects.toMatchObject(refusalOf('order'));
+    }
+  });
+
   it('is not rounded if it is the whole value', async () => {
     await store.set('id', ' 18446744073709551615');
     await expect(store.updateJson<number>('id', (id) => Number(id) - 1)).rejects.toMatchObject(refusalOf('id'));
