@@ -406,7 +406,7 @@ describe('raftkv snapshot', () => {
     const { state } = await readBackup(backupFile());
     const { findings, meta, snapshots, log } = await examineNode({ disk: readOnlyDisk, directory: nodeFolder(1) });
     expect(findings.filter(({ fault }) => fault !== null)).toEqual([]);
-    expect(meta).toMatchObject({ clusterName: 'other', nodeId: 1, logCreated: true, lifecycle: 'normal' });
+    expect(meta).toMatchObject({ clusterName: 'other', nodeId: 1, logCreated: true, lifecycle: 'recovering' });
     expect(meta?.clusterId).not.toBe(CLUSTER_ID);
     expect(log).toMatchObject({
       firstIndex: 11,
