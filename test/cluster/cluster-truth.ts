@@ -106,6 +106,7 @@ class Period {
     new Set(this.#informed.map(({ term }) => term)).size !== 1 ||
     this.#informed.some(({ leader }) => leader === 0 || this.down(leader)) ||
     this.#informed.some(({ voters }) => voters.filter(this.down).length * 2 >= voters.length);
+  disconnected = (id: number) => this.#any(id, ({ status }) => status?.replica?.peersConnected.length === 0);
   /** A new node reconnects once it has the cluster id, which can take less time than a poll. */
   apart = (a: number, b: number) =>
     [a, b].some((id) => this.down(id) || this.empty(id) || this.outside(id)) ||
@@ -179,7 +180,7 @@ const RULES: readonly (readonly [RegExp, Judge])[] = [
   [/^There was no leader for/, ({ past }) => past.election()],
   [about(' was elected'), each(({ past }, id) => past.up(id))],
   [about(' (transferred|tried to transfer) leadership'), each(({ past }, id) => past.leader(id))],
-  [/connection to node \d was lost/, each(({ past }, id) => past.down(id))],
+  [/connection to node \d was lost/, each(({ past }, id) => past.down(id) || past.disconnected(id))],
   [about(' was (added|promoted|removed)'), each(({ past }, id) => past.outside(id) && past.member(id))],
   [/With \d of \d votes/, (_, [votes = 0, voters = 0]) => votes <= voters && votes * 2 >= voters],
   // No scenario loses data or starts a second cluster.
