@@ -59,9 +59,10 @@ export class DecodedValues {
     if (this.#binaryKey !== undefined && text.includes(REPLACEMENT_CHARACTER))
       throw replacedBytesError(this.#binaryKey);
     const numbers = new Set([...(text.match(WRITTEN_NUMBER) ?? []), ...(text.match(LONG_INTEGER) ?? [])]);
+    const unquoted = withoutStrings(text);
     for (const written of numbers) {
-      // A write that still has the stored digits was made from the text.
-      const lost = this.#rounded?.get(written)?.find(({ stored }) => !text.includes(stored));
+      // A write that still has the stored number was made from the text. A copy in a string is another field.
+      const lost = this.#rounded?.get(written)?.find(({ stored }) => !unquoted.includes(stored));
       if (lost) throw roundedNumberError(lost.key, lost.stored, written);
     }
     return value;
@@ -80,7 +81,7 @@ export class DecodedValues {
   #recordRoundedNumbers({ key, text }: DecodedJson): void {
     if (findRoundedNumbers(text).length === 0) return;
     // Digits in a string are not decoded. Removing the strings is slow, so it only confirms a finding.
-    for (const stored of findRoundedNumbers(text.replace(/\\./g, '').replace(/"[^"]*"/g, ''))) {
+    for (const stored of findRoundedNumbers(withoutStrings(text))) {
       this.#rounded ??= new Map();
       const number = Number(stored);
       // `BigInt` and `toFixed` write all digits of a double, and `JSON.stringify` only as many as identify it.
@@ -101,6 +102,10 @@ function changedPartOf(stored: string, written: string): string {
   while (end > start && stored.charCodeAt(end - 1) === written.charCodeAt(end - 1 + shift)) end--;
   const nextComma = stored.indexOf(',', end);
   return stored.slice(stored.lastIndexOf(',', start - 1) + 1, nextComma === -1 ? undefined : nextComma);
+}
+
+function withoutStrings(json: string): string {
+  return json.replace(/\\./g, '').replace(/"[^"]*"/g, '');
 }
 
 function findRoundedNumbers(json: string): string[] {

@@ -46,6 +46,11 @@ describe('a JSON number that a double cannot hold', () => {
     }
   });
 
+  it('is not rounded if a string has the same digits', async () => {
+    await store.set('order', '{"id":9007199254740993,"id_str":"9007199254740993"}');
+    await expect(store.updateJson('order', pay)).rejects.toMatchObject(refusalOf('order'));
+  });
+
   it('is not rounded if it is the whole value', async () => {
     await store.set('id', ' 18446744073709551615');
     await expect(store.updateJson<number>('id', (id) => Number(id) - 1)).rejects.toMatchObject(refusalOf('id'));
