@@ -32,6 +32,12 @@ import {
 import { createSessionQueue, type Stored } from './session-queue.ts';
 import { itemAsOfNow, LatestReads, type SessionRead } from './session-reads.ts';
 
+interface ExpressRequest {
+  readonly session?: unknown;
+  readonly upgrade?: boolean;
+  readonly res?: { readonly writableEnded?: boolean };
+}
+
 export interface SessionStoreOptions extends KeyspaceOptions {
   /**
    * As a number: the idle timeout, in seconds, of a session whose cookie has no expiration date. Default: one day.
@@ -162,8 +168,9 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   async function renewForExpress(data: SessionData, read: DatedRead): Promise<void> {
     const renewal = planRenewal(data, read);
     if (renewal === null) return;
-    const request: { session?: unknown; res?: { writableEnded?: boolean } } = Reflect.get(data, 'req');
-    const renewIfInUse = () => request.session && !request.res?.writableEnded && renewal();
+    const request: ExpressRequest = Reflect.get(data, 'req');
+    // A WebSocket's handshake has no response whose end would save the session.
+    const renewIfInUse = () => request.session && !request.upgrade && !request.res?.writableEnded && renewal();
     setTimeout(renewIfInUse, Math.max(0, Math.min(RENEWAL_DELAY_MS_MAX, (read.endMs - Date.now()) / 2))).unref();
   }
 

@@ -308,7 +308,7 @@ describe('the renewal during a request', () => {
     expect(await ttlAfter(idleMs, options)).toBe(ttl);
   });
 
-  it.each([{ session: null }, { res: { writableEnded: true } }])(
+  it.each([{ session: null }, { res: { writableEnded: true } }, { upgrade: true, res: undefined }])(
     'is skipped once the request has %j',
     async (state) => {
       expect(await ttlAfter(31_000, {}, (request) => void Object.assign(request, state))).toBe(29);
