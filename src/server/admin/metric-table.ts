@@ -62,7 +62,7 @@ const quotaMetric = (field: 'bytes' | 'bytesMax' | 'rejectedWrites' | 'unenforce
 
 const GAUGES: MetricTable<number> = {
   raftkv_ready: {
-    help: '1 if this node is ready to serve requests, as reported by /readyz.',
+    help: '1 if this node is ready, as reported by /status.',
     read: ({ ready }) => Number(ready),
   },
   raftkv_has_leader: {
