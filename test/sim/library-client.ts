@@ -9,6 +9,7 @@ import {
   type MemcachedInput,
   type MemcachedOutput,
   memcachedModel,
+  withoutPadding,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
 import type { BoundRefusals } from './bound-refusals.ts';
@@ -210,7 +211,7 @@ export class LibraryClient {
       const output = outputs[i];
       if (input.key !== this.#ownKey || output === 'nothing') continue;
       if (output?.kind === 'value' || output?.kind === 'miss') {
-        reads.push({ value: output.kind === 'miss' ? null : output.value, from: values.length - 1 });
+        reads.push({ value: output.kind === 'miss' ? null : withoutPadding(output.value), from: values.length - 1 });
         continue;
       }
       const after = output === undefined ? undefined : memcachedModel.step(this.#ownState, input, output);

@@ -85,7 +85,7 @@ function stepRead(state: State, output: MemcachedOutput | undefined): State | un
 }
 
 /** Below cluster level 11, a number that gets shorter is padded with spaces, and a history can span an upgrade. */
-function withoutPadding(value: string): string {
+export function withoutPadding(value: string): string {
   return value.replace(/^(\d+) +$/, '$1');
 }
 
