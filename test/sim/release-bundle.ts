@@ -25,7 +25,9 @@ export function bundleRelease(name: string, entry: string, outfile: string, work
   return bundle(project, entry, outfile);
 }
 
-/** Like `bundleRelease`, with the release's own `binary.ts`, because today's may name modules that the release lacks. */
+/**
+ * Like `bundleRelease`, with the release's own `binary.ts`, because today's may name modules that the release lacks.
+ */
 export function bundleNode(name: string, outfile: string, workingTree = root): Promise<string> {
   return bundle(projectOf(name, workingTree), 'test/sim/binary.ts', outfile);
 }

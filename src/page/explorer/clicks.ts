@@ -12,7 +12,8 @@ let lastClicked: DOMRect | undefined;
 
 /**
  * A button with the class `writes` can appear or move by itself, while the user is aiming at something else. It looks
- * disabled, and receives no clicks, until it has had the same label and place for a moment. The keyboard is not affected.
+ * disabled, and receives no clicks, until it has had the same label and place for a moment. The keyboard is not
+ * affected.
  */
 export function guardWrites(): void {
   new MutationObserver(measure).observe(document.body, { subtree: true, childList: true, characterData: true });
