@@ -67,7 +67,10 @@ describe.skipIf(!hasBrowser)(`access to the data page (skipped without ${CHROMIU
     expect(await shows(page, new RegExp(`confidential|motto|You can read|New item|${user}`))).toBe(false);
   });
 
-  it('asks for a new login when the password changes, and does not blame the node while the prompt is open', async () => {
+  it.for([
+    ['without', {}],
+    ['with', { anonymous: { read: ['public:'] } }],
+  ] as const)('asks for a changed password %s an anonymous user, without blaming the node', async ([, others]) => {
     const user = await addUser({ write: ['shop:'] });
     const page = await site.open('about:blank', null);
     // Headless Chromium has no login prompt, but DevTools can hold a challenge as the prompt does.
@@ -89,7 +92,7 @@ describe.skipIf(!hasBrowser)(`access to the data page (skipped without ${CHROMIU
     await Promise.all([page.goto(`${site.origin}/data#key=shop:motto`), answer(passwordOf(user))]);
     for (const key of ['End', '!']) await field(page).press(key);
 
-    site.setUsers({ ...USERS, [user]: { write: ['shop:'] } }, { [user]: 'another-password' });
+    site.setUsers({ ...USERS, ...others, [user]: { write: ['shop:'] } }, { [user]: 'another-password' });
     await see(page, 'Your login is no longer valid');
     await press(page, 'Log in');
     await expect.poll(() => prompts.length).toBeGreaterThan(0);

@@ -28,7 +28,8 @@ export async function startDataSite(nodes: number) {
   /** Running nodes notice the change within seconds. */
   function setUsers(users: Record<string, object>, passwords: Record<string, string> = {}) {
     replaceFile('permissions.json', JSON.stringify({ users }));
-    const logins = Object.keys(users).map((user) => `${user}:${passwords[user] ?? passwordOf(user)}\n`);
+    const names = Object.keys(users).filter((user) => user !== 'anonymous');
+    const logins = names.map((user) => `${user}:${passwords[user] ?? passwordOf(user)}\n`);
     replaceFile('passwords', logins.join(''));
   }
   setUsers(USERS);

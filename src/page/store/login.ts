@@ -17,8 +17,10 @@ export function watchLogin(send: Send): { send: Send; renew: () => Promise<void>
     /** Opens the prompt if the login has been refused, and waits for as long as the user takes. */
     async renew() {
       if (!isRefused) return;
-      const response = await send('/whoami', {}).catch(() => null);
+      // Only the page itself always asks for a login. Any other path would respond as to the anonymous user.
+      const response = await send('/data', {}).catch(() => null);
       isRefused = response?.status === 401;
+      void response?.body?.cancel().catch(() => {});
     },
   };
 }
