@@ -263,6 +263,8 @@ describe.runIf(platformHas('file modes'))('push.sh', () => {
   it.each([
     ['connecttimeout none', '-o ServerAliveInterval=5 -o ConnectTimeout=5'],
     ['connecttimeout 60', '-o ServerAliveInterval=5'],
+    ['proxyjump bastion', '-o ServerAliveInterval=5'],
+    ['proxycommand tunnel', '-o ServerAliveInterval=5'],
   ])('limits the wait for a silent host in every connection, if ssh is set to %s', (settings, options) => {
     const fault = `echo "$*" >>../calls; case $command in *sudo*) exit 255 ;; esac`;
     push(`--package ${pathOf('bundle.json')} a`, fault, settings);
