@@ -238,7 +238,7 @@ export class TransactionAttempt {
   #set(key: string, value: string | Uint8Array, options: SetOptions): void {
     checkSetOptions(options);
     // Copied, because the application may reuse its buffer before the commit.
-    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value), key)), options);
+    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
     // The TTL to keep depends on whether the sum creates the counter.
     if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertSumToIncr(key);
     this.write(key, () => {
@@ -252,7 +252,7 @@ export class TransactionAttempt {
   #add(key: string, value: string | Uint8Array, options: WriteOptions): Promise<boolean> {
     checkOptions(options, WRITE_OPTION_RULES);
     this.#checkWritable(key);
-    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value), key)), options);
+    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
     return this.#enqueue(key, async () => {
       const buffered = this.#bufferedWrites.get(key);
       if ((buffered === undefined ? await this.#getStored(key) : buffered) !== null) return false;
@@ -324,6 +324,7 @@ export class TransactionAttempt {
 
   #checkWritable(key: string): void {
     this.#commands.toPrefixedKey(key);
+    this.#decoded.checkWrite(key);
     if (!this.#hasEnded) return;
     const remedy = "Await everything that the transaction's function starts.";
     throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);

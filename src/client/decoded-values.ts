@@ -47,25 +47,26 @@ export class DecodedValues {
   }
 
   /**
-   * Returns a value that is about to be written.
-   * @param key its key, if the application may have built that from decoded values
-   * @throws RaftkvError REQUEST_REFUSED if either contains what decoding has put in place of stored data
+   * Returns a value that is about to be written, or a key that is about to be written or deleted.
+   * @throws RaftkvError REQUEST_REFUSED if it contains what decoding has put in place of stored data
    */
-  checkWrite(value: Uint8Array, key = ''): Uint8Array {
+  checkWrite<Data extends Uint8Array | string>(data: Data): Data {
     for (const decoded of this.#unsearched.splice(0)) this.#recordRoundedNumbers(decoded);
-    if (this.#binaryKey === undefined && this.#rounded === undefined) return value;
+    if (this.#binaryKey === undefined && this.#rounded === undefined) return data;
+    const bytes = Buffer.from(data);
     // Bytes that are not UTF-8 were not made from decoded text.
-    const text = `${key} ${isUtf8(value) ? Buffer.from(value) : ''}`;
+    const text = isUtf8(bytes) ? bytes.toString() : '';
     if (this.#binaryKey !== undefined && text.includes(REPLACEMENT_CHARACTER))
       throw replacedBytesError(this.#binaryKey);
+    if (this.#rounded === undefined) return data;
     const numbers = new Set([...(text.match(WRITTEN_NUMBER) ?? []), ...(text.match(LONG_INTEGER) ?? [])]);
     const unquoted = withoutStrings(text);
     for (const written of numbers) {
       // A write that still has the stored number was made from the text. A copy in a string is another field.
-      const lost = this.#rounded?.get(written)?.find(({ stored }) => !unquoted.includes(stored));
+      const lost = this.#rounded.get(written)?.find(({ stored }) => !unquoted.includes(stored));
       if (lost) throw roundedNumberError(lost.key, lost.stored, written);
     }
-    return value;
+    return data;
   }
 
   /**

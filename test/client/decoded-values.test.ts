@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { RaftkvClient } from '../../src/client/api.ts';
+import type { RaftkvClient, TransactionContext } from '../../src/client/api.ts';
 import { SEED } from '../support/seed.ts';
 import { newStore } from './support.ts';
 
@@ -75,12 +75,28 @@ describe('a JSON number that a double cannot hold', () => {
     expect(await store.getMany(['copy', 'other'])).toEqual(new Map());
   });
 
-  it('does not become a key', async () => {
-    await store.set('order', ORDER);
-    const indexing = store.transact(async ({ getJson, set }) =>
-      set(`id:${(await getJson<{ id: number }>('order'))?.id}`, 'x'),
+  it.each<[string, (transaction: TransactionContext, key: string) => unknown]>([
+    ['set', ({ set }, key) => set(key, 'x')],
+    ['set with the stored text', ({ set }, key) => set(key, ORDER)],
+    ['add', ({ add }, key) => add(key, 'x')],
+    ['incr', ({ incr }, key) => incr(key)],
+    ['sum', ({ sum }, key) => sum(key, 1)],
+    ['delete', (transaction, key) => transaction.delete(key)],
+  ])('does not select the item of another id for %s', async (_, write) => {
+    await Promise.all([store.set('order', ORDER), store.set('id:1234567890123456800', '7')]);
+    const writing = store.transact(async (transaction) =>
+      write(transaction, `id:${(await transaction.getJson<{ id: number }>('order'))?.id}`),
     );
-    await expect(indexing).rejects.toMatchObject(refusalOf('order'));
+    await expect(writing).rejects.toMatchObject(refusalOf('order'));
+    expect(await store.get('id:1234567890123456800')).toBe('7');
+  });
+
+  it('is not rounded in a value whose key has the stored digits', async () => {
+    await store.set('id:1234567890123456789', ORDER);
+    const paying = store.transact(async ({ getJson, setJson }) =>
+      setJson('id:1234567890123456789', pay(await getJson('id:1234567890123456789'))),
+    );
+    await expect(paying).rejects.toMatchObject(refusalOf('id:1234567890123456789'));
   });
 
   it('can be edited as text beside the number that it would be rounded to', async () => {
