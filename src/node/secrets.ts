@@ -80,9 +80,7 @@ export async function loadSecrets(config: Config, nodeId: number, options: Loade
 /** Only the first line is reported, because the others name users and prefixes, which monitoring must not see. */
 function reloadWarning(nodeId: number, failure: string): string[] {
   const [summary = ''] = failure.slice(0, FAILURE_CHARACTERS_MAX).split('\n');
-  return summary === ''
-    ? []
-    : [`node ${nodeId} failed to reload a file and uses its previous version: ${summary}; see the node's log`];
+  return summary === '' ? [] : [`node ${nodeId} failed to reload a file: ${summary}; see the node's log`];
 }
 
 /**
