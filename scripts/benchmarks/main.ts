@@ -11,6 +11,7 @@ import { clientFailover } from './client-failover.ts';
 import { costs } from './costs.ts';
 import { flood } from './flood.ts';
 import { manyClients } from './many-clients.ts';
+import { memory } from './memory.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { requestIds } from './request-ids.ts';
 import { largeStore, snapshots } from './storage.ts';
@@ -39,6 +40,7 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'many-clients', summary: '10,000 library clients while nodes freeze and die', run: manyClients },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
+  { name: 'memory', summary: 'resident memory for items, load, connections and sessions', run: memory },
   { name: 'undo', summary: 'time and memory of undoing a flush', run: undo },
   { name: 'browsing', summary: 'opening a folder and listing the locks of a large store', run: browsing },
   { name: 'request-ids', summary: 'HTTP writes with and without an ID, and the cost of the records', run: requestIds },
