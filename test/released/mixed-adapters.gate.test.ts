@@ -32,16 +32,20 @@ type Application = Awaited<ReturnType<typeof loadApplication>>;
 
 let cluster: Cluster;
 let releaseFolder: string;
-let applications: Record<'released' | 'current', Application>;
+let folderWithDefaults: string;
+let applications: Record<'released' | 'withDefaults' | 'current', Application>;
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   releaseFolder = await builtRelease(LAST_RELEASE.version);
+  // The last release whose adapters chose a prefix by themselves.
+  folderWithDefaults = await builtRelease('2.0.0');
   cluster = await startCluster({ inProcess: true });
 });
 afterAll(() => cluster?.stop());
 beforeEach(async () => {
   const current = await loadApplication(resolve(import.meta.dirname, '../..'));
-  applications = { released: await loadApplication(releaseFolder), current };
+  const withDefaults = await loadApplication(folderWithDefaults);
+  applications = { released: await loadApplication(releaseFolder), withDefaults, current };
   return () => Promise.all(Object.values(applications).map(({ client }) => client.close()));
 });
 
@@ -56,8 +60,11 @@ describe.each([
   ['released', 'current'],
   ['current', 'released'],
 ] as const)('what the %s version writes, the %s one', (writerName, readerName) => {
-  const openBoth = <Result>(open: (application: Application) => Result) =>
-    [open(applications[writerName]), open(applications[readerName])] as const;
+  const openBoth = <Result>(open: (application: Application) => Result, needsDefaults = false) => {
+    const { current, released, withDefaults } = applications;
+    const pair = { current, released: needsDefaults ? withDefaults : released };
+    return [open(pair[writerName]), open(pair[readerName])] as const;
+  };
 
   it('reads, changes and destroys as a session', async () => {
     const [writer, reader] = await Promise.all(
@@ -88,7 +95,7 @@ describe.each([
       const store = application.rateLimitStore(application.client, { prefix });
       rateLimit({ windowMs: HOUR_MS, limit: 5, store });
       return store;
-    });
+    }, kind !== 'its own prefix');
     for (const visitor of ['ada', LONG_KEY]) {
       const hits: number[] = [];
       for (const store of [writer, reader, writer]) hits.push((await store.increment(visitor)).totalHits);
@@ -120,7 +127,7 @@ describe.each([
       const keptBase = application === applications.current ? 'unstorage' : undefined;
       const base = kind === 'its own base' ? 'site' : keptBase;
       return createStorage({ driver: application.raftkvDriver({ client: application.client, base }) });
-    });
+    }, kind !== 'its own base');
     const keys = ['pages:home', 'x'.repeat(300)];
     for (const key of keys) await writer.setItem(key, { key });
     expect(await reader.getKeys()).toEqual(keys);
