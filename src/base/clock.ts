@@ -71,7 +71,7 @@ export function systemRandom(): number {
 }
 
 /** The longest delay that `setTimeout` supports. With a longer one, Node.js warns and fires after 1 ms. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
+export const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Requests wait for delays this short, so where timers are coarse, polling is worth the CPU time. */
 const POLLED_DELAY_MS_MAX = 1;

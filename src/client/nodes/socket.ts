@@ -9,7 +9,7 @@ import {
   TLSSocket,
 } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
-import { systemClock } from '../../base/clock.ts';
+import { systemClock, TIMER_MS_MAX } from '../../base/clock.ts';
 import { HANDSHAKE_TIMEOUT_MS } from '../../base/tls.ts';
 import {
   allowsPurpose,
@@ -124,7 +124,7 @@ export const TLS_NOT_SET = 'the node requires TLS, but tls is not set';
  */
 export function probeTls(target: SocketTarget, request: string, timeoutMs: number, onTls: () => void): Socket {
   const socket = openSocket(target, { rejectUnauthorized: false });
-  socket.setTimeout(timeoutMs, () => socket.destroy());
+  socket.setTimeout(Math.min(timeoutMs, TIMER_MS_MAX), () => socket.destroy());
   socket.on('error', () => {});
   return socket.once('secureConnect', () => {
     socket.once('data', () => {

@@ -196,6 +196,11 @@ describe('a client with the wrong TLS options', async () => {
     const { client } = clientOf([await listen((socket) => socket.destroy())], { timeoutMs: 300 });
     await expect(client.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
+
+  it('names the missing option also if nodeTimeoutMs is Infinity', async () => {
+    const { client } = clientOf([await serve(mutual)], { nodeTimeoutMs: Number.POSITIVE_INFINITY });
+    await expect(client.get('a')).rejects.toMatchObject({ code: 'TLS_REFUSED' });
+  });
 });
 
 describe('a client with the right TLS options, whose node is down', async () => {
