@@ -12,11 +12,14 @@ const allocate = () => new Array(8192).fill(0);
 async function largestSemiSpace() {
   const survivors = [];
   let largest = 0;
+  let previousUsed = 0;
   for (let i = 0; i < 4000; i++) {
     survivors[i % 200] = allocate();
     await setImmediate();
     const { space_used_size, space_available_size } = spaceNamed('new_space');
-    largest = Math.max(largest, space_used_size + space_available_size);
+    // Only right after a collection, because V8 lets the space overflow while a full collection is pending.
+    if (space_used_size < previousUsed) largest = Math.max(largest, space_used_size + space_available_size);
+    previousUsed = space_used_size;
   }
   return 2 ** Math.round(Math.log2(largest / MIB));
 }
