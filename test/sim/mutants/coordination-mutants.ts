@@ -26,7 +26,7 @@ export const coordinationMutants: readonly Mutant[] = [
         return addToText(key, text, step);
       })`,
     },
-    applications: true,
+    test: 'test/coordination/counter.test.ts',
   },
   {
     name: 'addition-repeated-after-timeout',
