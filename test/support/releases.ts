@@ -19,6 +19,7 @@ export const RELEASES = [
   { version: '1.3.3', commit: '3459acf1', level: 10 },
   { version: '1.3.4', commit: 'f134cc56', level: 10 },
   { version: '2.0.0', commit: '74ccf217', level: 10 },
+  { version: '3.0.0', commit: '3a0eb4cd', level: 11 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
