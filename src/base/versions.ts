@@ -13,6 +13,8 @@ export const FIRST_LEVEL = 4;
 export const REQUEST_ID_LEVEL = 10;
 /** The cluster level from which sums can have bounds, and counters are stored without padding. */
 export const BOUND_LEVEL = 11;
+/** The cluster level from which a sum with a bound reads its counter as signed. */
+export const SIGNED_BOUND_LEVEL = 12;
 /** The peer protocol version from which nodes vote on logins and grants. */
 export const ACCESS_PROTOCOL = 11;
 
@@ -30,8 +32,8 @@ interface VersionSupport {
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
   protocolMin: 10,
-  protocolMax: 11,
-  logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10, 11],
+  protocolMax: 12,
+  logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10, 11, 12],
 };
 
 /** The remedy for data written by a newer version of raftkv. */

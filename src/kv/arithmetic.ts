@@ -16,6 +16,7 @@
 export const NUMERIC_VALUE_BYTES_MAX = 64;
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
+const INT64_MAX = 0x7fff_ffff_ffff_ffffn;
 const TWO_TO_32 = 0x1_0000_0000;
 /** Any number with at most this many digits is exact as a double, even after adding a 32-bit delta. */
 const SAFE_DOUBLE_DIGITS_MAX = 15;
@@ -51,8 +52,21 @@ export function addDelta(value: string, deltaHigh: number, deltaLow: number, dir
  * Whether a sum would cross its bound. Only the bound in the sum's direction counts, so a counter that is outside of
  * its bounds can move back.
  */
-export function crossesBound(count: bigint, delta: bigint, bound: bigint): boolean {
+export function crossesUnsignedBound(count: bigint, delta: bigint, bound: bigint): boolean {
   return delta < 0n ? count + delta < bound : delta > 0n && count + delta > bound;
+}
+
+/**
+ * The rule from `SIGNED_BOUND_LEVEL`. A stored count of 2^63 or more is a debt in two's complement, as the library's
+ * `counter` writes it. So an increase must end below 2^63 whatever its bound, or it would turn a balance into a debt.
+ */
+export function crossesBound(storedCount: bigint, delta: bigint, bound: bigint): boolean {
+  return crossesUnsignedBound(BigInt.asIntN(64, storedCount), delta, delta > 0n ? clampMax(bound) : bound);
+}
+
+/** Returns the upper bound that takes effect. */
+export function clampMax(max: bigint): bigint {
+  return max < INT64_MAX ? max : INT64_MAX;
 }
 
 function addBigDelta(number: bigint, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {

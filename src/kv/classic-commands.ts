@@ -1,4 +1,5 @@
-import { crossesBound } from './arithmetic.ts';
+import { SIGNED_BOUND_LEVEL } from '../base/versions.ts';
+import { crossesBound, crossesUnsignedBound } from './arithmetic.ts';
 import { ItemCommands } from './item-commands.ts';
 import { accountedBytesOf, isTooLarge, storeGrowthBytes } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
@@ -195,7 +196,8 @@ export class ClassicCommands extends ItemCommands {
     if (count === null) return false;
     const amount = BigInt(this.command.cas());
     const bound = BigInt(payload.toString('latin1', valueStart, valueStart + valueLength));
-    return crossesBound(BigInt(count), op === Op.sumUp ? amount : -amount, bound);
+    const crosses = this.state.level < SIGNED_BOUND_LEVEL ? crossesUnsignedBound : crossesBound;
+    return crosses(BigInt(count), op === Op.sumUp ? amount : -amount, bound);
   }
 
   #createCounter(payload: Buffer): ResultCode {

@@ -15,13 +15,13 @@ import { copyTree } from '../support/copy-tree.ts';
  * - a new cluster level, with a new log operation, `count`, which is used for `incr`;
  * - changed behavior of existing operations from that level on: CAS values increase by 2 instead of 1.
  */
-export const NEXT_VERSION = 12;
+export const NEXT_VERSION = 13;
 /** The output of `raftkv --version`: the next minor version. */
 const PROGRAM_VERSION = readVersion().replace(/\.(\d+)\..*/, (_, minor) => `.${Number(minor) + 1}.0`);
 
 const version: readonly Change[] = [
   { file: 'base/versions.ts', find: `protocolMax: ${NEXT_VERSION - 1},`, replace: `protocolMax: ${NEXT_VERSION},` },
-  { file: 'base/versions.ts', find: ', 11]', replace: `, 11, ${NEXT_VERSION}]` },
+  { file: 'base/versions.ts', find: ', 12]', replace: `, 12, ${NEXT_VERSION}]` },
 ];
 
 const operation: readonly Change[] = [
