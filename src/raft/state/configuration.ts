@@ -32,6 +32,8 @@ export const DIRECTORY_UNKNOWN = DIRECTORY_ID_MAX;
 /** A sentinel that matches no directory id. */
 export const NO_DIRECTORY = -1;
 const PORT_MAX = 65_535;
+/** A cluster level is a peer protocol version, which has 16 bits. */
+const LEVEL_MAX = 65_535;
 
 /** One operation of a membership change, on one member. Steps are applied in order. */
 export interface ConfigurationStep {
@@ -256,6 +258,7 @@ export function decodeConfiguration(bytes: Buffer, offset: number): Configuratio
     autoLeave: object['autoLeave'] === true,
     details: expectArray(object['details']).map(parseMemberDetail),
     removed: parseNodeIds(object['removed'], false),
+    ...('foundingLevel' in object && { foundingLevel: expectInteger(object['foundingLevel'], 0, LEVEL_MAX) }),
   };
   validateConfiguration(configuration);
   return configuration;

@@ -72,6 +72,8 @@ export interface Configuration {
   readonly details: readonly MemberDetail[];
   /** The ids of removed members, oldest first, kept so that those nodes can be notified if they reconnect. */
   readonly removed: readonly NodeId[];
+  /** In a cluster's first configuration, the highest cluster level that all its founding members support. */
+  readonly foundingLevel?: number;
 }
 
 /** A membership change requested by an operator. */

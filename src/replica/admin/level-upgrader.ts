@@ -26,8 +26,6 @@ interface PeerVersion {
 export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   readonly #peerVersions = new Map<NodeId, PeerVersion>();
   readonly #startedAtMs = this.context.clock.monotonicMs();
-  /** Whether any member has reconnected with a different version. */
-  #hasSeenUpgrade = false;
   #level = 0;
   /** Tracks the most recent level entry appended by this leader. */
   readonly #levelEntry = new LeaderEntryTracker(this.context, this.loop);
@@ -40,9 +38,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   }
 
   override onPeerConnected(peer: NodeId, { protocolMax }: PeerHello): void {
-    const known = this.#peerVersions.get(peer)?.protocolMax;
-    if (known === protocolMax) return;
-    if (known !== undefined) this.#hasSeenUpgrade = true;
+    if (this.#peerVersions.get(peer)?.protocolMax === protocolMax) return;
     this.#peerVersions.set(peer, { protocolMax, firstReportedAtMs: this.context.clock.monotonicMs() });
   }
 
@@ -68,8 +64,19 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     const { to, obstacle } = this.#planUpgrade();
     const isDue = this.#pendingRequests > 0 || this.#msUntilAutoUpgrade(nowMs) === 0;
     if (to > this.#level && obstacle === null && isDue) this.#propose(to);
-    // An absent member cannot return without support for the base level, because the handshake would refuse it.
-    else if (this.#level < baseLevel()) this.#propose(baseLevel());
+    else if (this.#level < this.#lowestLevel()) this.#propose(this.#lowestLevel());
+  }
+
+  /**
+   * The level that needs neither the delay nor the absent members. They cannot return without support for the base
+   * level, because the handshake would refuse them, and they supported the founding level at the bootstrap.
+   *
+   * No node serves below the base level, so a new cluster has its founding level before it serves. Only a founding
+   * member can append the first level entry, because that entry precedes every membership change.
+   */
+  #lowestLevel(): number {
+    const foundingLevel = this.context.meta.first?.foundingLevel ?? 0;
+    return Math.max(baseLevel(), Math.min(foundingLevel, highestSupportedLevel()));
   }
 
   /**
@@ -143,12 +150,9 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
 
   /**
    * Time remaining until all members have run their current version for `levelDelayMs` and the level is raised
-   * automatically.
+   * automatically. The delay allows a rollback.
    */
   #msUntilAutoUpgrade(nowMs: number): number {
-    // The delay exists to allow a rollback. A new cluster under its first leader has no earlier version to roll back
-    // to.
-    if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
     const othersSinceMs = this.#otherMembers().map((id) => this.#peerVersions.get(id)?.firstReportedAtMs ?? nowMs);
     return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.context.limits.levelDelayMs - nowMs);
   }

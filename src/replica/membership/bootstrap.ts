@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Cause, causeOf, NO_CAUSE } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
+import { highestLevelForProtocol, supportedVersions } from '../../base/versions.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type ClusterId, type Configuration, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
@@ -141,6 +142,7 @@ export class Bootstrap {
 
   /**
    * Creates the first configuration, in which every initial member is a voter with the directory id that it reported.
+   * It records their common level, because the first leader may never be connected to all of them, as this node is now.
    */
   #createFirstConfiguration(initialMembers: readonly InitialMember[]): Configuration {
     const details = initialMembers.map(({ id, address }) => {
@@ -148,7 +150,11 @@ export class Bootstrap {
       return { id, address, directoryId, joins: false, replaces: NO_NODE };
     });
     const ids = initialMembers.map(({ id }) => id);
-    return createVoterConfiguration(ids, details, newClusterId(this.#context.random));
+    const protocolMax = Math.min(supportedVersions.protocolMax, ...this.#connectedPeers.protocolMaxes.values());
+    return {
+      ...createVoterConfiguration(ids, details, newClusterId(this.#context.random)),
+      foundingLevel: highestLevelForProtocol(protocolMax),
+    };
   }
 
   /**

@@ -144,15 +144,19 @@ function peerEndpointOf({ host, peerPort }: NodeAddress): { readonly host: strin
 export class ConnectedPeers extends Component {
   /** The cluster id of each connected peer's data directory. */
   readonly clusterIds = new Map<NodeId, ClusterId>();
+  /** The newest protocol version that each connected peer supports. */
+  readonly protocolMaxes = new Map<NodeId, number>();
   /** The latest lifecycle message from each connected peer. */
   readonly lifecycles = new Map<NodeId, LifecycleMessage>();
 
-  override onPeerConnected(peer: NodeId, { clusterId }: PeerHello): void {
+  override onPeerConnected(peer: NodeId, { clusterId, protocolMax }: PeerHello): void {
     this.clusterIds.set(peer, clusterId);
+    this.protocolMaxes.set(peer, protocolMax);
   }
 
   override onPeerDisconnected(peer: NodeId): void {
     this.clusterIds.delete(peer);
+    this.protocolMaxes.delete(peer);
     this.lifecycles.delete(peer);
   }
 
