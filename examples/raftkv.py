@@ -252,24 +252,26 @@ class Store:
         self._write('DELETE', _path(key), (204, 404), request_id)
 
     def sum(self, key, by=1, *, request_id=None, **options):
-        """Adds to a counter, which starts and stops at 0, and returns the new number. Takes `ttl` for a new counter.
+        """Adds to a counter and returns the new number. A missing counter counts as 0, and a decrease stops at 0.
 
-        Takes `min` for a decrease, or `max` for an increase. If the result would cross that bound, it changes nothing,
-        and raises NOT_COMMITTED with the reason 'outOfBounds'.
+        `ttl` applies to a new counter. Without it, a decrease does not create the counter.
+
+        If a decrease would cross `min`, or an increase `max`, it changes nothing, and raises NOT_COMMITTED with the
+        reason 'outOfBounds'. With either bound, the result is negative if the counter is in debt.
         """
-        is_decrease = by < 0 or (by == 0 and 'min' in options)
-        operation = {'op': 'sumdown' if is_decrease else 'sumup', 'key': key, 'by': str(abs(by)), **options}
-        [total] = self._commit([operation], request_id)
+        operation = {'op': 'sumdown' if by < 0 else 'sumup', 'key': key, 'by': str(abs(by)), **options}
+        [total] = self.commit([operation], request_id=request_id)
         return int(total)
 
     def commit(self, operations, *, request_id=None):
-        """Applies the operations atomically, and only once, however often they have to be resent."""
-        if operations := list(operations):
-            self._commit(operations, request_id)
+        """Applies the operations atomically, and only once, however often they have to be resent.
 
-    def _commit(self, operations, request_id):
+        Returns a text for each operation, such as 'stored', or a counter's new number.
+        """
+        if not (operations := list(operations)):
+            return []
         response = self._write('POST', '/transactions', (200,), request_id, operations)
-        return json.loads(response.body)['results']
+        return list(map(_result, operations, json.loads(response.body)['results']))
 
     def _write(self, method, path, statuses, given_id, operations=None):
         request_id = str(uuid.uuid4() if given_id is None else given_id)
@@ -536,7 +538,7 @@ class Lock:
         if self._is_inherited():
             raise RaftkvError('LOCK_LOST', f'the lock {self._key!r} belongs to the process that took it before a fork')
         try:
-            self._store.commit([self._fence, *operations], **options)
+            return self._store.commit([self._fence, *operations], **options)[1:]
         except RaftkvError as error:
             if error.operation is not self._fence:
                 raise
@@ -672,7 +674,22 @@ def _with_cluster(path, cluster):
 
 def _body(operations):
     # A retry must have the same bytes. Escapes would make non-ASCII text up to three times as large.
-    return json.dumps({'operations': operations}, sort_keys=True, ensure_ascii=False).encode()
+    return json.dumps({'operations': [*map(_encodable, operations)]}, sort_keys=True, ensure_ascii=False).encode()
+
+
+def _encodable(operation):
+    """JSON has no infinity, and a node reads a large number exactly only from a string."""
+    return {
+        name: str(value) if isinstance(value, int) and value >= 2**53 else value
+        for name, value in operation.items()
+        if (name, value) != ('max', math.inf)
+    }
+
+
+def _result(operation, text):
+    """A node sends a debt in two's complement, as it is stored."""
+    is_bounded = 'min' in operation or operation.get('max', math.inf) not in (math.inf, 'Infinity')
+    return str(int(text) - 2**64) if is_bounded and int(text) >= 2**63 else text
 
 
 def _check(key, cas):

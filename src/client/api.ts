@@ -86,11 +86,17 @@ export interface SetOptions extends WriteOptions {
 }
 
 export interface IncrOptions {
-  /** The TTL of the counter if this call creates it. An existing counter keeps its expiration time. */
+  /**
+   * The TTL of the counter if this call creates it. An existing counter keeps its expiration time. Without this option,
+   * a decrease leaves a missing counter missing.
+   */
   readonly ttlSeconds?: number | undefined;
-  /** Refuses a decrease to less than this, with the reason `OUT_OF_BOUNDS`. A missing counter counts as 0. */
+  /**
+   * Refuses a decrease to less than this, with the reason `OUT_OF_BOUNDS`. A missing counter counts as 0, and one that
+   * `counter` has taken below 0 counts as negative.
+   */
   readonly min?: number | bigint | undefined;
-  /** Refuses an increase to more than this, with the reason `OUT_OF_BOUNDS`. */
+  /** Refuses an increase to more than this, with the reason `OUT_OF_BOUNDS`. `Infinity` is the same as no `max`. */
   readonly max?: number | bigint | undefined;
 }
 
@@ -205,16 +211,19 @@ export interface Transaction {
 export interface RaftkvTransaction extends Transaction {
   /** Stores the value only if the key does not exist. Returns whether it will be stored. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
-  /** Adds `by` to a counter. Fails the whole transaction with `REQUEST_REFUSED` if the item is not a number. */
+  /**
+   * Adds `by` to a counter and returns the result. If that would cross a bound, or the item is not a number, it rejects
+   * with `REQUEST_REFUSED`, and the whole transaction fails.
+   */
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
 }
 
 /** What `transact` passes to its function. Later versions may add members. */
 export interface TransactionContext extends RaftkvTransaction {
   /**
-   * Like `incr`, but returns nothing and does not read the counter, so concurrent additions do not conflict. An
-   * increase after a net decrease of the same counter does read it, because the counter may have stopped at 0.
-   * With `min` or `max`, the counter's net change is judged instead, and a bound refuses the whole transaction.
+   * Like `incr`, but returns nothing and does not read the counter, so concurrent additions do not conflict. The
+   * commit judges the counter's net change, and a crossed bound refuses the whole transaction. An increase after a
+   * decrease without `min` does read the counter, because it may have stopped at 0.
    */
   sum(key: string, by: number | bigint, options?: IncrOptions): void;
 }
@@ -298,7 +307,10 @@ export interface Client {
   cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions & CallOptions): Promise<boolean>;
   /** Deletes the item; with `unique`, only if it still has that version. Returns whether it was deleted. */
   delete(key: string, unique?: string): Promise<boolean>;
-  /** Adds `by` to a counter and returns the result. A missing counter starts at 0. Without `min`, it stops at 0. */
+  /**
+   * Adds `by` to a counter and returns the result. A missing counter counts as 0. Without `min`, a decrease stops at 0.
+   * With `min` or `max`, the result is negative if the counter is in debt.
+   */
   incr(key: string, by?: number | bigint, options?: IncrOptions & CallOptions): Promise<bigint>;
   /** Sets the item's TTL, or removes it without `ttlSeconds`. Returns whether the item exists. */
   touch(key: string, ttlSeconds?: number): Promise<boolean>;

@@ -59,6 +59,10 @@ const BOUND_RULE: OptionRule = {
   accepts: (value) =>
     typeof value === 'bigint' ? value >= 0n && value <= UINT64_MAX : Number.isSafeInteger(value) && Number(value) >= 0,
 };
+const MAX_RULE: OptionRule = {
+  expectation: `${BOUND_RULE.expectation}, or Infinity for no limit`,
+  accepts: (value) => value === Number.POSITIVE_INFINITY || BOUND_RULE.accepts(value),
+};
 
 export function asRequired(rule: OptionRule): OptionRule {
   return { ...rule, isRequired: true };
@@ -73,7 +77,7 @@ export const SET_OPTION_RULES: OptionRules<SetOptions> = { ...WRITE_OPTION_RULES
 export const INCR_OPTION_RULES: OptionRules<IncrOptions> = {
   ttlSeconds: SECONDS_RULE,
   min: BOUND_RULE,
-  max: BOUND_RULE,
+  max: MAX_RULE,
 };
 export const CALL_OPTION_RULES: OptionRules<CallOptions> = { signal: SIGNAL_RULE };
 export const UPDATE_OPTION_RULES: OptionRules<UpdateOptions> = {

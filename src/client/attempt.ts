@@ -1,10 +1,8 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import { crossesBound } from '../kv/arithmetic.ts';
 import type { IncrOptions, Item, SetOptions, TransactionContext, WriteOptions } from './api.ts';
 import {
-  checkDelta,
   checkOptions,
   checkSetOptions,
   INCR_OPTION_RULES,
@@ -18,7 +16,7 @@ import { DecodedValues } from './decoded-values.ts';
 import { buildReplacementWrite, buildWrite, storeCommand, type Write } from './items.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
-import { addToCounter, boundOf, combineSums, outOfBoundsError, type Sum, sumCommand, toSum } from './sums.ts';
+import { addToCounter, checkBound, combineSums, resultOf, type Sum, sumCommand, toSum } from './sums.ts';
 import { checkUnused } from './unused-arguments.ts';
 
 export class TransactionAttempt {
@@ -36,10 +34,8 @@ export class TransactionAttempt {
   readonly #bufferedWrites = new Map<string, Write | null>();
   /** The additions to counters that this run has neither read nor written. */
   readonly #sums = new Map<string, Sum>();
-  /** The additions to the other counters since they were last overwritten, each with the count before them. */
+  /** The net changes of the other counters that are yet to be judged, each with the count before it. */
   readonly #knownSums = new Map<string, { readonly count: bigint; readonly sum: Sum }>();
-  /** The first bound that such additions have crossed. */
-  #boundError: RaftkvError | undefined;
   /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
   readonly #lastOperationByKey = new Map<string, Promise<unknown>>();
   /** The operations that have not succeeded yet. */
@@ -99,7 +95,7 @@ export class TransactionAttempt {
   write(key: string, createWrite: () => Write | null): void {
     this.#checkWritable(key);
     // An overwrite makes a sum pointless, but not its bound.
-    if (this.#sums.get(key)?.bounds) this.#convertSumToIncr(key);
+    if (this.#sums.get(key)?.bounds) this.#convertToKnownSum(key);
     this.#sums.delete(key);
     const overwrite = () => {
       this.#judgeKnownSum(key);
@@ -138,16 +134,13 @@ export class TransactionAttempt {
   /** Call when ready. @throws RaftkvError REQUEST_REFUSED if a counter that was read or written crosses a bound */
   checkBounds(): void {
     for (const key of this.#knownSums.keys()) this.#judgeKnownSum(key);
-    if (this.#boundError) throw this.#boundError;
   }
 
+  /** Ends the key's net change. @throws RaftkvError REQUEST_REFUSED if it crosses a bound */
   #judgeKnownSum(key: string): void {
     const known = this.#knownSums.get(key);
-    if (known === undefined) return;
     this.#knownSums.delete(key);
-    const { count, sum } = known;
-    const bound = boundOf(sum);
-    if (bound !== undefined && crossesBound(count, sum.delta, bound)) this.#boundError ??= outOfBoundsError(key, sum);
+    if (known !== undefined) checkBound(key, known.count, known.sum);
   }
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
@@ -206,7 +199,7 @@ export class TransactionAttempt {
   }
 
   async #getItem(key: string): Promise<Item | null> {
-    this.#convertSumToIncr(key);
+    this.#convertToKnownSum(key);
     if (this.#lastOperationByKey.has(key)) await this.#lastOperationByKey.get(key);
     const write = this.#bufferedWrites.get(key);
     if (write === undefined) return this.#getStored(key);
@@ -240,7 +233,7 @@ export class TransactionAttempt {
     // Copied, because the application may reuse its buffer before the commit.
     const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
     // The TTL to keep depends on whether the sum creates the counter.
-    if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertSumToIncr(key);
+    if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertToKnownSum(key);
     this.write(key, () => {
       const earlier = this.#bufferedWrites.get(key);
       // After an earlier write of the same key, the TTL to keep is the result of that write, not the stored one.
@@ -256,6 +249,8 @@ export class TransactionAttempt {
     return this.#enqueue(key, async () => {
       const buffered = this.#bufferedWrites.get(key);
       if ((buffered === undefined ? await this.#getStored(key) : buffered) !== null) return false;
+      // A decrease may have left the counter missing.
+      this.#judgeKnownSum(key);
       this.#bufferedWrites.set(key, write);
       return true;
     });
@@ -264,53 +259,67 @@ export class TransactionAttempt {
   #incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint> {
     checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
-    return this.#enqueueIncr(key, toSum(checkDelta(by), options));
+    const sum = toSum(by, options);
+    return this.#enqueue(key, async () => {
+      // The application acts on the result, so no earlier or later sum can make up for a crossed bound.
+      this.#judgeKnownSum(key);
+      const count = await this.#addToKnownSum(key, sum);
+      this.#judgeKnownSum(key);
+      return resultOf(sum, count);
+    });
   }
 
   #sum(key: string, by: number | bigint, options: IncrOptions): void {
     checkOptions(options, INCR_OPTION_RULES);
     this.#checkWritable(key);
-    const sum = toSum(checkDelta(by), options);
+    const sum = toSum(by, options);
     const earlier = this.#sums.get(key);
     const combined = combineSums(earlier, sum);
     const isReadOrWritten = this.#readPromises.has(key) || this.#bufferedWrites.has(key);
-    // No single command subtracts 5 and then adds 3 without a bound: that turns 1 into 3, but 10 into 8. And none can
-    // compare a change of more than 64 bits with a bound.
-    const needsValue = combined.bounds
-      ? combined.delta > UINT64_MAX || -combined.delta > UINT64_MAX
-      : earlier !== undefined && earlier.delta < 0n && sum.delta > 0n;
-    if (isReadOrWritten || needsValue) void this.#enqueueIncr(key, sum);
+    // No single command subtracts 5 and then adds 3 without a `min`: that turns 1 into 3, but 10 into 8.
+    const mayHaveStopped = earlier !== undefined && earlier.delta < 0n && startsOverAfterStop(earlier, sum);
+    // And none can compare a change of more than 64 bits with a bound.
+    const isTooLarge = combined.bounds && (combined.delta > UINT64_MAX || -combined.delta > UINT64_MAX);
+    if (isReadOrWritten || mayHaveStopped || isTooLarge) this.#enqueueSum(key, sum);
     else this.#sums.set(key, combined);
   }
 
   /** Lets the next operation on the key see the result of its sum, at the cost of reading the counter. */
-  #convertSumToIncr(key: string): void {
+  #convertToKnownSum(key: string): void {
     const sum = this.#sums.get(key);
     // A read after the end must not remove a sum from the commit.
     if (sum === undefined || this.#hasEnded) return;
     this.#sums.delete(key);
-    void this.#enqueueIncr(key, sum);
+    this.#enqueueSum(key, sum);
   }
 
-  #enqueueIncr(key: string, addition: Sum): Promise<bigint> {
-    return this.#enqueue(key, async () => {
-      const buffered = this.#bufferedWrites.get(key);
-      const item = buffered === undefined ? await this.#getStored(key) : null;
-      const current = parseCounter(key, (buffered ?? item)?.value);
-      const known = this.#knownSums.get(key);
-      const [count, sum] = [known?.count ?? current, combineSums(known?.sum, addition)];
-      this.#knownSums.set(key, { count, sum });
-      const total = sum.bounds ? addToCounter(count, sum.delta) : addToCounter(current, addition.delta);
-      const { ttlSeconds } = addition;
-      const value = Buffer.from(`${total}`);
-      const write = buffered ?? buildReplacementWrite(item, value, item === null ? { ttlSeconds } : {});
-      this.#bufferedWrites.set(key, { ...write, value });
-      return total;
-    });
+  #enqueueSum(key: string, sum: Sum): void {
+    void this.#enqueue(key, () => this.#addToKnownSum(key, sum));
+  }
+
+  /** Reads the counter, buffers its new count, and returns that count as it would be stored. */
+  async #addToKnownSum(key: string, addition: Sum): Promise<bigint> {
+    const buffered = this.#bufferedWrites.get(key);
+    const item = buffered === undefined ? await this.#getStored(key) : null;
+    const existing = buffered ?? item;
+    const current = parseCounter(key, existing?.value);
+    const earlier = this.#knownSums.get(key);
+    const hasStopped = earlier !== undefined && current !== BigInt.asUintN(64, earlier.count + earlier.sum.delta);
+    if (hasStopped && startsOverAfterStop(earlier.sum, addition)) this.#judgeKnownSum(key);
+    const known = this.#knownSums.get(key);
+    const [count, sum] = [known?.count ?? current, combineSums(known?.sum, addition)];
+    this.#knownSums.set(key, { count, sum });
+    const total = sum.bounds ? addToCounter(count, sum.delta) : addToCounter(current, addition.delta);
+    const { ttlSeconds } = addition;
+    if (existing === null && ttlSeconds === undefined) return total;
+    const value = Buffer.from(`${total}`);
+    const write = buffered ?? buildReplacementWrite(item, value, item === null ? { ttlSeconds } : {});
+    this.#bufferedWrites.set(key, { ...write, value });
+    return total;
   }
 
   #enqueue<Result>(key: string, operation: () => Promise<Result>): Promise<Result> {
-    this.#convertSumToIncr(key);
+    this.#convertToKnownSum(key);
     const result = this.#lastOperationByKey.get(key)?.then(operation) ?? operation();
     this.#lastOperationByKey.set(key, result);
     this.#unfinishedCount++;
@@ -329,6 +338,14 @@ export class TransactionAttempt {
     const remedy = "Await everything that the transaction's function starts.";
     throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);
   }
+}
+
+/**
+ * Whether `later` begins a new net change if `earlier` has stopped at 0. Netting them would bring back the part of the
+ * decrease that was not taken. That is harmless only if `later` is another decrease without a `min`.
+ */
+function startsOverAfterStop(earlier: Sum, later: Sum): boolean {
+  return earlier.bounds?.min === undefined && (later.delta > 0n || later.bounds?.min !== undefined);
 }
 
 function parseCounter(key: string, value: Uint8Array | undefined): bigint {

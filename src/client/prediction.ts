@@ -3,6 +3,7 @@
  * queued need not describe themselves. A wrong guess costs a retry.
  */
 import { crossesBound, NUMERIC_VALUE_BYTES_MAX } from '../kv/arithmetic.ts';
+import { NO_CREATE_EXPTIME } from '../kv/operations/bound.ts';
 import type { Item } from './api.ts';
 import { addToCounter } from './sums.ts';
 
@@ -25,10 +26,11 @@ export function predict(request: Buffer, items: Map<string, Item | null>): void 
     else if (command === 'ma' || command.startsWith('sum')) {
       const after =
         command === 'ma'
-          ? afterAdding(item, fields[3] === 'MD', fields[2]?.slice(1))
+          ? afterAdding(item, fields[1] === 'MD', fields[0]?.slice(1))
           : afterAdding(item, command === 'sumdown', fields[0], fields[2]);
       if (after === 'outOfBounds') return;
-      changes.set(key, after);
+      const createsCounter = command === 'ma' ? fields[2]?.startsWith('N') : fields[1] !== `${NO_CREATE_EXPTIME}`;
+      if (item !== null || createsCounter) changes.set(key, after);
     }
   }
   for (const [key, item] of changes) items.set(key, item);

@@ -96,15 +96,15 @@ const BODY_CONTENT_BY_TYPE = {
           ...VALUE_PROPERTIES,
           // A union would change the type of this field in generated clients.
           ttl: integerSchema(
-            'The TTL in seconds. For sumup and sumdown, it applies only to a new counter. The string "never" is accepted too, with which touch removes a TTL.',
+            'The TTL in seconds. For sumup and sumdown, it applies only to a new counter, and without it, sumdown creates none. The string "never" is accepted too, with which touch removes a TTL.',
           ),
           keepTtl: { type: 'boolean', description: 'For set and cas: keeps the expiration time of an existing item.' },
           cas: stringSchema(
             'For cas and check: the expected ETag without quotes. For check, 0 if the item must not exist.',
           ),
           by: integerSchema('For incr, decr, sumup and sumdown: the delta. Defaults to 1. A counter stops at 0.'),
-          min: integerSchema('For sumdown: the transaction fails with the reason outOfBounds if the result is lower.'),
-          max: integerSchema('For sumup: the transaction fails with the reason outOfBounds if the result is higher.'),
+          min: integerSchema('For sums: the transaction fails with the reason outOfBounds if a sumdown ends lower.'),
+          max: integerSchema('For sums: the transaction fails with the reason outOfBounds if a sumup ends higher.'),
           flags: FLAGS_SCHEMA,
         },
       },

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../base/errors.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import { isBound, SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../kv/operations/bound.ts';
+import { DEFAULT_MAX, isBound, NO_CREATE_EXPTIME, SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../kv/operations/bound.ts';
 import {
   CommandList,
   fitsTransaction,
@@ -25,7 +25,9 @@ interface OperationTraits {
   readonly optionalFields?: readonly Field[];
   /** What the operation becomes with `keepTtl: true`. */
   readonly keepingTtl?: Pick<OperationTraits, 'op' | 'command'>;
-  /** The field with the operation's bound, and what the operation becomes if it is given. */
+  /** The exptime if there is no `ttl`. By default, the item never expires. */
+  readonly defaultExptime?: number;
+  /** The bound in a sum's direction, and what the sum becomes if it has that bound. */
   readonly bound?: { readonly field: 'min' | 'max'; readonly command: Command; readonly direction: number };
 }
 
@@ -54,13 +56,15 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
   sumup: {
     op: Op.sumUp,
     command: Command.sumUp,
-    optionalFields: ['by', 'ttl', 'max'],
+    optionalFields: ['by', 'ttl', 'min', 'max'],
     bound: { field: 'max', command: Command.boundedSumUp, direction: SUM_UP_FLAGS },
   },
   sumdown: {
     op: Op.sumDown,
     command: Command.sumDown,
-    optionalFields: ['by', 'ttl', 'min'],
+    optionalFields: ['by', 'ttl', 'min', 'max'],
+    // A refund after a quota's window must not leave a counter that never expires.
+    defaultExptime: NO_CREATE_EXPTIME,
     bound: { field: 'min', command: Command.boundedSumDown, direction: SUM_DOWN_FLAGS },
   },
 };
@@ -137,9 +141,27 @@ function isEmpty(value: unknown): boolean {
 function traitsOf(fields: Readonly<Record<string, unknown>>): OperationTraits | undefined {
   const { op, keepTtl } = fields;
   const traits = typeof op === 'string' && Object.hasOwn(OPERATIONS, op) ? OPERATIONS[op] : undefined;
-  if (traits?.bound && fields[traits.bound.field] !== undefined)
+  if (traits?.bound && boundsOf(fields)[traits.bound.field] !== undefined)
     return { ...traits, op: Op.boundedSum, command: traits.bound.command };
   return traits !== undefined && keepTtl === true ? { ...traits, ...traits.keepingTtl } : traits;
+}
+
+/** A sum's bounds as text, with the same defaults as in the client library. */
+function boundsOf({ min, max }: Readonly<Record<string, unknown>>): { readonly min?: string; readonly max?: string } {
+  const hasMax = max !== undefined && max !== 'Infinity';
+  if (min === undefined) return hasMax ? { max: toDecimalString(max) } : {};
+  return { min: toDecimalString(min), max: hasMax ? toDecimalString(max) : `${DEFAULT_MAX}` };
+}
+
+/** Returns an error message, or null if the bounds are valid. */
+function checkBounds(bounds: ReturnType<typeof boundsOf>): string | null {
+  for (const [name, text] of Object.entries(bounds)) {
+    const bytes = Buffer.from(text);
+    if (!isBound(bytes, 0, bytes.length))
+      return `${name} must be an unsigned 64-bit integer; send large values as strings, and omit it for no bound`;
+  }
+  const { min = 0, max = DEFAULT_MAX } = bounds;
+  return BigInt(min) > BigInt(max) ? 'min must not be greater than max' : null;
 }
 
 /**
@@ -166,7 +188,7 @@ function fillScratchCommand(
   fields: Readonly<Record<string, unknown>>,
   nowMs: number,
 ): string | null {
-  const { op, requiredFields = [], optionalFields = [] } = traits;
+  const { op, requiredFields = [], optionalFields = [], defaultExptime = 0 } = traits;
   const known = ['op', 'key', ...requiredFields, ...optionalFields];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
   if (unknown !== undefined) return `${previewValue(unknown)} is not a field of this operation`;
@@ -176,17 +198,18 @@ function fillScratchCommand(
   const key = readTextOrBase64(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
+  const bounds = boundsOf(fields);
+  const boundsProblem = checkBounds(bounds);
+  if (boundsProblem !== null) return boundsProblem;
   const bound = op === Op.boundedSum ? traits.bound : undefined;
-  const boundText = bound ? Buffer.from(toDecimalString(fields[bound.field])) : NO_BYTES;
-  if (bound && !isBound(boundText, 0, boundText.length))
-    return `${bound.field} must be an unsigned 64-bit integer; send large values as strings`;
+  const boundText = bound ? Buffer.from(bounds[bound.field] ?? '') : NO_BYTES;
   const value = requiredFields.includes('value') ? readTextOrBase64(fields, 'value') : boundText;
   if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
   const { keepTtl = false } = fields;
   if (typeof keepTtl !== 'boolean') return 'keepTtl must be true or false';
   if (keepTtl && fields['ttl'] !== undefined) return 'keepTtl cannot be combined with ttl';
-  const neverExpires = fields['ttl'] === undefined && !requiredFields.includes('ttl');
-  const ttl = neverExpires ? 0 : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
+  const omitsTtl = fields['ttl'] === undefined && !requiredFields.includes('ttl');
+  const ttl = omitsTtl ? defaultExptime : readTimeToLive(toDecimalString(fields['ttl']), nowMs);
   if (ttl === null) return TTL_RULE;
   const flags = fields['flags'] === undefined ? 0 : readFlags(toDecimalString(fields['flags']));
   if (flags === null) return FLAGS_RULE;

@@ -46,7 +46,7 @@ export function buildChangeEvent(
   if (!opTraits(command.op).hasKey) return null;
   const key = command.key(payload);
   const item = store.get(key);
-  const verb = verbOf(command.op, block, code, item !== undefined);
+  const verb = verbOf(command.op, block, code, bytesBefore > 0, item !== undefined);
   if (verb === null) return null;
   const written = code === 'stored' || code === 'number' ? item : undefined;
   const expiresAtMs = written?.expiresAtMs ?? exptimeToExpiryMs(command.exptimeSeconds, timeMs);
@@ -94,8 +94,11 @@ const VERBS_BY_OP: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];
 
-/** @param itemExists whether the key is in the store after the command */
-function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean): ChangeVerb | null {
+/**
+ * @param hadValue whether the key had a value before the command
+ * @param itemExists whether the key is in the store after the command
+ */
+function verbOf(op: Op, block: MetaBlock, code: ResultCode, hadValue: boolean, itemExists: boolean): ChangeVerb | null {
   const tableVerb = VERBS_BY_OP[op];
   const verb = tableVerb === 'byFlags' ? metaVerbOf(op, block) : tableVerb;
   switch (verb) {
@@ -103,7 +106,8 @@ function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean)
       return null;
     case 'incr':
     case 'decr':
-      return code === 'number' ? verb : null;
+      // A sum succeeds on a missing counter even if it does not create it.
+      return code === 'number' && (hadValue || itemExists) ? verb : null;
     case 'delete':
       // A meta delete that only marks the item as stale, or empties its value, leaves the item in the store.
       return code === 'deleted' && !itemExists ? verb : null;

@@ -81,6 +81,11 @@ export function parseBound(text: string): bigint {
   throw new InvalidArgumentError(`It must be an integer from 0 to ${max}.`);
 }
 
+/** Like `parseBound`, but also accepts `Infinity`, for no bound. */
+export function parseMax(text: string): bigint | number {
+  return text === 'Infinity' ? Number.POSITIVE_INFINITY : parseBound(text);
+}
+
 /** Parses a node id or any other positive integer. */
 export function parseId(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a positive integer.');

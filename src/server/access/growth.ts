@@ -32,9 +32,15 @@ export interface Growth {
 
 /** Whether a request for a single key can create or enlarge its item. */
 export function mayGrow(op: Op, request: Request): boolean {
-  const { growth } = opTraits(op);
+  const growth = growthRuleOf(op, request.exptimeSeconds);
   if (growth === 'byMetaFlags') return op === Op.metaSet || request.meta.has('N');
   return growth !== 'none' && growth !== 'removes';
+}
+
+/** A sum with a negative exptime creates no counter. */
+function growthRuleOf(op: Op, exptimeSeconds: number): OpTraits['growth'] {
+  const { growth } = opTraits(op);
+  return growth === 'createsCounter' && exptimeSeconds < 0 ? 'none' : growth;
 }
 
 /** @param request one for which `mayGrow` is true */
@@ -111,7 +117,7 @@ function requiresCas(reader: CommandReader): boolean {
 function commandGrowthBytes(reader: CommandReader, encoded: Buffer, item: StoredItem | undefined): number {
   const { op, keyLength, valueStart, valueLength, exptimeSeconds } = reader;
   // `raftkv undo` deletes with a `cas` whose item has already expired.
-  const rule = op === Op.cas && exptimeSeconds < 0 ? 'removes' : opTraits(op).growth;
+  const rule = op === Op.cas && exptimeSeconds < 0 ? 'removes' : growthRuleOf(op, exptimeSeconds);
   const newLength = rule === 'createsCounter' ? initialCountOf(reader).length : valueLength;
   const bytes = growthBytes(rule, keyLength, item, newLength);
   return item !== undefined && isCounterChange(op, encoded, valueStart, valueLength) ? Math.min(bytes, 0) : bytes;

@@ -44,7 +44,7 @@ export interface CliOptions extends TargetOptions, SignalOptions {
   readonly keepTtl?: boolean;
   readonly flags?: number;
   readonly min?: bigint;
-  readonly max?: bigint;
+  readonly max?: bigint | number;
   readonly match?: string;
   readonly keyBase64?: boolean;
   readonly prefix?: boolean;

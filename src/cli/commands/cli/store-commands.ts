@@ -82,7 +82,7 @@ const FLAGS_NOTE = 'Flags tell client libraries how a value is encoded. `get` sh
 const MATCH_NOTE =
   "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'. No other character is special.";
 const BOUND_NOTE =
-  'If the result would cross the bound, nothing changes, and the exit code is 1. In a transaction, `commit` checks the bound.';
+  'If decr would cross --min, or incr --max, nothing changes, and the exit code is 1. In a transaction, `commit` does the counting.';
 const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -156,7 +156,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       successOrFailureResult(await items.delete(argumentText(key)), 'deleted', 'not found'),
   },
   incr: {
-    usage: 'incr <key> [<by>] [--max <n>] [--ttl <seconds>]',
+    usage: 'incr <key> [<by>] [--min <n>] [--max <n>] [--ttl <seconds>]',
     summary: 'increment a counter, which starts at 0',
     example: 'incr visits 10',
     note: BOUND_NOTE,
@@ -164,12 +164,13 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), parseAmount(argumentText(by)), write),
   },
   decr: {
-    usage: 'decr <key> [<by>] [--min <n>] [--ttl <seconds>]',
+    usage: 'decr <key> [<by>] [--min <n>] [--max <n>] [--ttl <seconds>]',
     summary: 'decrement a counter, but not below 0',
     example: 'decr stock --min 0',
     note: BOUND_NOTE,
     isAllowedInTransaction: true,
-    run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), -parseAmount(argumentText(by)), write),
+    run: ({ items }, [key, by = '1'], write) =>
+      count(items, argumentText(key), negate(parseAmount(argumentText(by))), write),
   },
   touch: {
     usage: 'touch <key> [--ttl <seconds>]',
@@ -449,9 +450,19 @@ function remarkResult(text: string, json: unknown): StoreResult {
   return { text, json, isSuccess: true, parts: [{ text, isData: false }] };
 }
 
-async function count(items: ItemOperations, key: string, by: bigint, options: IncrOptions): Promise<StoreResult> {
+/** A bigint has no -0, by which the client tells a decrease by 0 from an increase. */
+function negate(amount: bigint): number | bigint {
+  return amount === 0n ? -0 : -amount;
+}
+
+async function count(
+  items: ItemOperations,
+  key: string,
+  by: number | bigint,
+  options: IncrOptions,
+): Promise<StoreResult> {
   const value = (await items.incr(key, by, options))?.toString();
-  if (value === undefined) return successOrFailureResult(true, 'waits for `commit`, which checks the bound', '');
+  if (value === undefined) return successOrFailureResult(true, 'waits for `commit`', '');
   // Use a string, because JSON numbers are exact only up to 2^53.
   return { text: value, json: { value }, isSuccess: true };
 }

@@ -8,7 +8,7 @@ import { transactionTooLargeError } from './input-limits.ts';
 /** The single-item operations that work both inside and outside a transaction. */
 export interface ItemOperations extends Pick<Client, 'getItem' | 'set' | 'add' | 'delete'> {
   /** Returns the new count, or null if only the commit determines it. */
-  incr(key: string, by: bigint, options: IncrOptions): Promise<bigint | null>;
+  incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint | null>;
 }
 
 /** A line was not run, because an earlier line has aborted its transaction. */
@@ -179,14 +179,9 @@ function itemOperations(transaction: TransactionContext): ItemOperations {
       return true;
     },
     async incr(key, by, options) {
-      // Reading the count would make buyers conflict, and a script could not tell that from "sold out".
-      if (options.min !== undefined || options.max !== undefined) {
-        sum(key, by, options);
-        return null;
-      }
-      const text = (await getItem(key))?.value.toString() ?? '0';
-      if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is not a number`);
-      return transaction.incr(key, by, options);
+      // Reading the count would make the counter's users conflict, and a script could not tell that from a refusal.
+      sum(key, by, options);
+      return null;
     },
   };
 }

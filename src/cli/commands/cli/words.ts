@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 import { InvalidArgumentError } from 'commander';
 import { printable } from '../../../base/printable.ts';
 import { describeRepeat, parsePath } from '../../terminal/command.ts';
-import { parseBound, parseId, parseItemFlags } from '../../terminal/options.ts';
+import { parseBound, parseId, parseItemFlags, parseMax } from '../../terminal/options.ts';
 import { UsageError } from '../../terminal/output.ts';
 import { readValueFile, tooManyWordsError } from './input-limits.ts';
 import { readWords } from './quoting.ts';
@@ -22,7 +22,7 @@ export interface StoreRequest {
   /** `--min`. */
   readonly min?: bigint | undefined;
   /** `--max`. */
-  readonly max?: bigint | undefined;
+  readonly max?: bigint | number | undefined;
   /** `--match`. */
   readonly match?: string | undefined;
   /** `--key-base64`. */
@@ -144,7 +144,7 @@ export function parseRequest(text: string): StoreRequest {
     const ttlSeconds = parseOnly('--ttl', values.ttl, parseId);
     const itemFlags = parseOnly('--flags', values.flags, parseItemFlags);
     const min = parseOnly('--min', values.min, parseBound);
-    const max = parseOnly('--max', values.max, parseBound);
+    const max = parseOnly('--max', values.max, parseMax);
     const match = parseOnly('--match', values.match, String);
     // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = parseOnly('--file', values.file, (text) => readValueFile(parsePath(text, '--file')));
