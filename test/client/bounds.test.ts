@@ -1,8 +1,12 @@
+import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
-import type { TransactionContext } from '../../src/client/api.ts';
+import type { RaftkvClient, TransactionContext } from '../../src/client/api.ts';
+import { counter } from '../../src/coordination/main.ts';
+import { SEED } from '../support/seed.ts';
 import { answers, clientOf, fakeNode } from './fake-node.ts';
 import { newStore } from './support.ts';
 
+const INT64_MAX = 2n ** 63n - 1n;
 const UINT64_MAX = 2n ** 64n - 1n;
 const outOfBounds = (key: string) => ({ code: 'REQUEST_REFUSED', reason: 'OUT_OF_BOUNDS', key });
 
@@ -25,11 +29,22 @@ const CASES: readonly (readonly [string | null, readonly Addition[], string | un
   ['9', [[0, { min: 0, max: 5 }]], '9'],
   ['1', [[-5, { max: 5 }]], '0'],
   // No wrapping.
-  [`${UINT64_MAX}`, [[1, { min: 0 }]], undefined],
-  [`${UINT64_MAX - 1n}`, [[1, { max: UINT64_MAX }]], `${UINT64_MAX}`],
-  // The net change counts, under every bound.
+  [`${INT64_MAX}`, [[1, { min: 0 }]], undefined],
+  [`${INT64_MAX - 1n}`, [[1, { max: UINT64_MAX }]], `${INT64_MAX}`],
+  // A decrease that has stopped at 0 is not netted against what follows.
+  ['3', [[-8], [5, { max: 10 }]], '5'],
+  ['3', [[-8, { max: 10 }], [5]], '5'],
+  ['3', [[-200], [100, { max: 10 }]], undefined],
+  ['2', [[-5], [4], [-1, { min: 0 }]], '3'],
+  ['0', [[5], [-8], [2, { min: 0 }]], '2'],
+  [null, [[-5], [3, { max: 3 }]], '3'],
+];
+
+/** Only `sum` combines its calls. The net change counts, under every bound. */
+const NET_CASES: typeof CASES = [
   ['2', [[-5, { min: 0 }], [3]], '0'],
-  ['2', [[-5], [4], [-1, { min: 0 }]], '0'],
+  ['20', [[-20], [15, { max: 10 }]], '15'],
+  ['2', [[-5], [-1, { min: 0 }], [10]], '9'],
   ['2', [[-1, { min: 0 }], [-2]], undefined],
   [
     '5',
@@ -41,7 +56,7 @@ const CASES: readonly (readonly [string | null, readonly Addition[], string | un
   ],
   ['0', [[9, { max: 5 }], [-4]], '5'],
   ['0', [[UINT64_MAX, { min: 0 }], [2]], undefined],
-  [`${UINT64_MAX}`, [[-UINT64_MAX, { min: 0 }], [-1]], undefined],
+  [`${INT64_MAX}`, [[-UINT64_MAX, { min: 0 }], [-1]], undefined],
 ];
 
 const WAYS: Record<string, (transaction: TransactionContext, additions: readonly Addition[]) => unknown> = {
@@ -60,9 +75,9 @@ const WAYS: Record<string, (transaction: TransactionContext, additions: readonly
 };
 
 describe('a bound', () => {
-  it.each(Object.entries(WAYS))('holds for %s in a transaction, which changes all or nothing', async (_, add) => {
+  it.each(Object.entries(WAYS))('holds for %s in a transaction, which changes all or nothing', async (way, add) => {
     const { store } = await newStore();
-    for (const [before, additions, after] of CASES) {
+    for (const [before, additions, after] of way.startsWith('sums') ? [...CASES, ...NET_CASES] : CASES) {
       await Promise.all([store.delete('order'), before === null ? store.delete('n') : store.set('n', before)]);
       const done = store.transact(async (transaction) => {
         transaction.set('order', 'x');
@@ -130,6 +145,29 @@ describe('a bound', () => {
     },
   );
 
+  it('sees the debt that counter has stored, and names the limit that holds', async () => {
+    const { store } = await newStore();
+    const balance = counter(store, 'n');
+    await Promise.all([store.set('n', '100'), balance.add(-130)]);
+    await expect(store.incr('n', -5000, { min: 0 })).rejects.toMatchObject(outOfBounds('n'));
+    await store.transact(async ({ sum }) => sum('n', 50, { min: 0 }));
+    expect(await balance.total()).toBe(20n);
+    await expect(store.incr('n', INT64_MAX, { min: 0 })).rejects.toThrow(`above ${INT64_MAX}`);
+  });
+
+  it('is predicted for the updates that wait behind it, as is a counter that stays missing', async () => {
+    const { store } = await newStore();
+    await counter(store, 'debt').add(-30);
+    const change = vi.fn((text: string | null) => text);
+    await Promise.allSettled([
+      ...[store.update('debt', change), store.incr('debt', -1, { min: 0 }), store.update('debt', change)],
+      ...[store.update('n', change), store.incr('n', -1), store.update('n', change)],
+      ...[store.transact(async ({ sum }) => sum('n', -1)), store.update('n', change)],
+    ]);
+    const debt = `${2n ** 64n - 30n}`;
+    expect(change.mock.calls.flat().sort()).toEqual([debt, debt, null, null, null]);
+  });
+
   it('does not hide that the item is not a number', async () => {
     const { store } = await newStore();
     await store.set('n', 'x');
@@ -142,7 +180,7 @@ describe('a bound', () => {
       { min: each },
       { max: each },
     ]);
-    for (const options of [...invalid, { min: 2, max: 1 }] as object[]) {
+    for (const options of [...invalid, { min: 2, max: 1 }, { min: Infinity }, { max: -Infinity }] as object[]) {
       await expect(store.incr('n', 1, options)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
       await expect(store.transact(async ({ sum }) => sum('n', 1, options))).rejects.toMatchObject({
         code: 'REQUEST_INVALID',
@@ -158,6 +196,104 @@ describe('a bound', () => {
       remedy: expect.stringContaining('raftkv upgrade finish'),
     });
   });
+});
+
+describe('transaction.incr', () => {
+  it('rejects at its bound, and fails the transaction even if the function goes on', async () => {
+    const { store } = await newStore();
+    await store.set('promo', '0');
+    const errors: unknown[] = [];
+    const done = store.transact(async ({ incr, set, sum }) => {
+      await incr('promo', -1, { min: 0 }).catch((error) => errors.push(error));
+      sum('promo', 5);
+      set('order', 'x');
+    });
+    await expect(done).rejects.toMatchObject(outOfBounds('promo'));
+    expect(errors).toMatchObject([outOfBounds('promo')]);
+    expect(await store.getMany(['promo', 'order'])).toEqual(new Map([['promo', '0']]));
+  });
+
+  it('does not make up for an earlier sum, nor lend its bound to a later one', async () => {
+    const { store } = await newStore();
+    await store.set('n', '2');
+    const done = store.transact(async ({ incr, sum }) => [sum('n', -5, { min: 0 }), await incr('n', 3)]);
+    await expect(done).rejects.toMatchObject(outOfBounds('n'));
+    await store.transact(async ({ incr, sum }) => [await incr('n', 1, { max: 3 }), sum('n', 5)]);
+    expect(await store.get('n')).toBe('8');
+  });
+
+  it('runs again if it was refused on an outdated count', async () => {
+    const { store } = await newStore();
+    await store.set('price', '1');
+    const left = await store.transact(async ({ get, incr }) => {
+      await Promise.all([get('price'), get('n')]);
+      await store.add('n', '5');
+      return incr('n', -1, { min: 0 });
+    });
+    expect(left).toBe(4n);
+  });
+});
+
+describe('random additions in one transaction', () => {
+  const bound = fc.option(fc.integer({ min: 0, max: 6 }), { nil: undefined, freq: 2 });
+  const addition = fc.tuple(
+    fc.integer({ min: -8, max: 8 }),
+    fc.record({ min: bound, max: bound.map((max) => max && max + 6), ttlSeconds: fc.constantFrom(undefined, 60, 90) }),
+  ) as fc.Arbitrary<Addition>;
+  const program = fc.record({
+    before: fc.constantFrom(null, '0', '3', '9', `${2n ** 64n - 20n}`),
+    additions: fc
+      .array(addition, { minLength: 1, maxLength: 5 })
+      .map((all) => all.filter(([, { min, max } = {}]) => !(Number(min) > Number(max)))),
+  });
+
+  /** Checks that all the ways give one result, and leave one item. */
+  async function expectAgreement(
+    ...ways: ((store: RaftkvClient, additions: readonly Addition[]) => Promise<unknown>)[]
+  ): Promise<void> {
+    const { store } = await newStore();
+    const property = fc.asyncProperty(program, async ({ before, additions }) => {
+      const outcomes = [];
+      for (const way of ways) {
+        await (before === null ? store.delete('n') : store.set('n', before));
+        const item = async () => ({ ...(await store.getItem('n')), unique: '' });
+        outcomes.push(
+          await way(store, additions).then(
+            async (result) => ({ result, item: await item() }),
+            ({ reason }) => reason,
+          ),
+        );
+      }
+      for (const outcome of outcomes) expect(outcome).toEqual(outcomes[0]);
+    });
+    await fc.assert(property, { seed: SEED, numRuns: 300 });
+  }
+
+  it('give the same counts with incr as outside a transaction', async () => {
+    const addAll = async ({ incr }: Pick<TransactionContext, 'incr'>, additions: readonly Addition[]) => {
+      const counts = [];
+      for (const [by, options] of additions) counts.push(await incr('n', by, options));
+      return counts;
+    };
+    await expectAgreement(addAll, (store, additions) => store.transact((each) => addAll(each, additions)));
+  });
+
+  it('store the same item with sum, whether or not the counter is read', async () => {
+    const ways = Object.entries(WAYS).filter(([name]) => name.startsWith('sums'));
+    await expectAgreement(
+      ...ways.map(
+        ([, add]) =>
+          (store: RaftkvClient, additions: readonly Addition[]) =>
+            store.transact(async (transaction) => void (await add(transaction, additions))),
+      ),
+    );
+  });
+});
+
+it('a decrease leaves a missing counter for the rest of its transaction to create', async () => {
+  const { store } = await newStore();
+  await store.transact(async ({ add, sum }) => [sum('n', -5), await add('n', '7'), sum('n', -1, { max: 9 })]);
+  expect(await store.get('n')).toBe('6');
 });
 
 it('a counter that gets shorter is stored without padding', async () => {

@@ -244,8 +244,17 @@ describe('the recipe', () => {
     expect(await store.get('own')).toBe('5');
   });
 
+  it('for transfers refuses a debtor, and pays a debt off', async () => {
+    await Promise.all([store.set('debtor', '100'), store.set('friend', '50')]);
+    await counter(store, 'debtor').add(-130);
+    expect(await recipes.transfer(store, 'debtor', 'friend', 1_000_000)).toBe(false);
+    expect(await recipes.transfer(store, 'debtor', 'debtor', 1)).toBe(false);
+    expect(await recipes.transfer(store, 'friend', 'debtor', 50)).toBe(true);
+    expect([...(await store.getMany(['debtor', 'friend'])).values()]).toEqual(['20', '0']);
+  });
+
   it('for transfers loses nothing to an account that is full, and creates nothing from a missing one', async () => {
-    const full = `${2n ** 64n - 1n}`;
+    const full = `${2n ** 63n - 1n}`;
     await Promise.all([store.set('payer', '5'), store.set('full', full)]);
     await expect(recipes.transfer(store, 'payer', 'full', 1)).rejects.toMatchObject({ key: 'full' });
     expect(await recipes.transfer(store, 'nobody', 'payer', 1)).toBe(false);

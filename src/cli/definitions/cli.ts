@@ -24,8 +24,8 @@ export function addCliCommand(program: Command): void {
       'for set, add and cas: tells client libraries how the value is encoded (default: 0)',
       parseItemFlags,
     )
-    .option('--min <number>', 'change nothing and exit with 1 if decr would take the counter below this', parseBound)
-    .option('--max <number>', 'change nothing and exit with 1 if incr would take the counter above this', parseMax)
+    .option('--min <number>', 'for decr: change nothing and exit with 1 if the result would be lower', parseBound)
+    .option('--max <number>', 'for incr: change nothing and exit with 1 if the result would be higher', parseMax)
     .option('--match <pattern>', 'for keys and list: only keys that match as a whole, where * stands for any text')
     .option('--key-base64', 'for get and delete: the keys are in base64, as `keys` shows binary ones', false)
     .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)

@@ -1,11 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
-import { BOUND_LEVEL } from '../../../src/base/versions.ts';
+import { BOUND_LEVEL, SIGNED_BOUND_LEVEL } from '../../../src/base/versions.ts';
 import { newClient } from '../../support/client-port.ts';
 import type { FakeReplicaOptions } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
 import { credentialsOf } from '../../support/users.ts';
 import { ABSENT, PATIENCE, reasonOf, serve, transactionOf } from './request-id-store.ts';
 
+const INT64_MAX = `${2n ** 63n - 1n}`;
+const DEBT_OF_30 = `${2n ** 64n - 30n}`;
 const UINT64_MAX = `${2n ** 64n - 1n}`;
 const COMMITTED = expect.stringMatching(/^COMMITTED \d+$/);
 const BAD_LINE = 'CLIENT_ERROR bad command line format';
@@ -45,8 +47,12 @@ const CASES = [
   [undefined, 'sumup', '5', '005', '5'],
   [undefined, 'sumup', '6', '5', null],
   ['1', 'sumup', UINT64_MAX, UINT64_MAX, null],
-  [UINT64_MAX, 'sumup', '1', UINT64_MAX, null],
-  ['0', 'sumup', UINT64_MAX, UINT64_MAX, UINT64_MAX],
+  [INT64_MAX, 'sumup', '1', UINT64_MAX, null],
+  ['0', 'sumup', INT64_MAX, UINT64_MAX, INT64_MAX],
+  [DEBT_OF_30, 'sumdown', '1', '0', null],
+  [DEBT_OF_30, 'sumup', '29', '0', UINT64_MAX],
+  [DEBT_OF_30, 'sumup', '35', '5', '5'],
+  [DEBT_OF_30, 'sumup', '36', '5', null],
   [UINT64_MAX, 'sumdown', '1', UINT64_MAX, null],
 ] as const;
 
@@ -107,8 +113,9 @@ describe('a sum with a bound', () => {
         { op: 'sumdown', min: bound },
         { op: 'sumup', max: bound },
       ]),
-      { op: 'sumdown', max: 9 },
-      { op: 'sumup', min: 0 },
+      { op: 'sumdown', max: -1 },
+      { op: 'sumup', min: 'Infinity' },
+      { op: 'sumup', min: 2, max: 1 },
       { op: 'decr', min: 0 },
       { op: 'incr', max: 9 },
       // A listed item, whose other metadata is dropped.
@@ -188,6 +195,14 @@ describe('a sum with a bound', () => {
     expect(items()).toEqual({ 'quota:n': '100' });
   });
 
+  it('needs no quota for a decrease that creates no counter', async () => {
+    const { say, post, items } = await newStore({ credentials: credentialsOf(USERS, true, { 'quota:': 1 }) });
+    expect(await post({ op: 'sumdown', key: 'quota:n' })).toMatchObject({ status: 200 });
+    expect(await say('sumdown quota:n 1 -1 0')).toEqual(['OUT_OF_BOUNDS']);
+    expect(await post({ op: 'sumdown', key: 'quota:n', ttl: 9 })).toMatchObject({ status: 507 });
+    expect(items()).toEqual({});
+  });
+
   it("tells a lock's queue that it may create the key, in a transaction or not", async () => {
     const { say, transact, replica } = await newStore();
     vi.spyOn(replica.lockWaiters, 'hasQueues', 'get').mockReturnValue(true);
@@ -205,14 +220,28 @@ describe('a sum with a bound', () => {
     await Promise.all([watcher.reply('OK\r\n'), subscriber.reply('\r\n')]);
     await say('sumdown refused 1 0 0', 'sumup n 12 0 99999');
     await transact(set('refused', 'x'), 'sumdown n 13 0 0');
-    await transact('sumdown n 5 0 000');
+    await transact('sumdown missing 1 -1', 'sumdown n 5 0 000');
     expect((await watcher.reply('size=1\n')).match(/key=.*/g)).toEqual([
       expect.stringMatching(/^key=n status=stored cmd=incr .* size=2$/),
       expect.stringMatching(/^key=n status=stored cmd=decr .* size=1$/),
     ]);
     await expect.poll(() => subscriber.received, PATIENCE).toMatch(/^VA 1 kn c2\r\n7\r\nEN /m);
-    expect(subscriber.received).not.toContain('refused');
+    expect(subscriber.received).not.toMatch(/refused|missing/);
   });
+});
+
+it('a bound reads its counter unsigned below the level that sees debts, so that old logs replay unchanged', async () => {
+  const { say, replica } = await newStore({}, { level: SIGNED_BOUND_LEVEL - 1 });
+  const sums = [
+    set('n', DEBT_OF_30),
+    'sumup n 31 0 100',
+    'sumdown n 1 0 0',
+    set('n', INT64_MAX),
+    `sumup n 1 0 ${UINT64_MAX}`,
+  ];
+  expect(await say(...sums)).toEqual(['STORED', 'OUT_OF_BOUNDS', `${2n ** 64n - 31n}`, 'STORED', `${2n ** 63n}`]);
+  replica.machine.raiseLevel(SIGNED_BOUND_LEVEL);
+  expect(await say(...sums)).toEqual(['STORED', '1', '0', 'STORED', 'OUT_OF_BOUNDS']);
 });
 
 describe('before the upgrade is finished, a sum with a bound', () => {

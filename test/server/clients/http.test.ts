@@ -392,11 +392,11 @@ describe('a transaction over HTTP', () => {
     expect(response).toMatchObject({ status: 400, body: expect.stringContaining('Content-Encoding') });
   });
 
-  it('creates a counter with sumup or sumdown, and gives only a new one its TTL', async () => {
+  it('creates a counter with sumup, or with sumdown and a ttl, and gives only a new one its TTL', async () => {
     const { port, ask } = await serveHttp();
     await post(port, [
       { op: 'sumup', key: 'a', by: 5, ttl: 9000 },
-      { op: 'sumdown', key: 'b' },
+      { op: 'sumdown', key: 'b', ttl: 'never' },
     ]);
     await post(port, [
       { op: 'sumdown', key: 'a', by: 2 },

@@ -82,7 +82,7 @@ const FLAGS_NOTE = 'Flags tell client libraries how a value is encoded. `get` sh
 const MATCH_NOTE =
   "A pattern covers the whole key, and * stands for any text, as in --match '*:cart:*'. No other character is special.";
 const BOUND_NOTE =
-  'If decr would cross --min, or incr --max, nothing changes, and the exit code is 1. In a transaction, `commit` does the counting.';
+  'If the result would cross the bound, nothing changes, and the exit code is 1. In a transaction, `commit` checks the bound, and only `get` shows the count.';
 const argumentText = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -156,7 +156,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       successOrFailureResult(await items.delete(argumentText(key)), 'deleted', 'not found'),
   },
   incr: {
-    usage: 'incr <key> [<by>] [--min <n>] [--max <n>] [--ttl <seconds>]',
+    usage: 'incr <key> [<by>] [--max <n>] [--ttl <seconds>]',
     summary: 'increment a counter, which starts at 0',
     example: 'incr visits 10',
     note: BOUND_NOTE,
@@ -164,7 +164,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     run: ({ items }, [key, by = '1'], write) => count(items, argumentText(key), parseAmount(argumentText(by)), write),
   },
   decr: {
-    usage: 'decr <key> [<by>] [--min <n>] [--max <n>] [--ttl <seconds>]',
+    usage: 'decr <key> [<by>] [--min <n>] [--ttl <seconds>]',
     summary: 'decrement a counter, but not below 0',
     example: 'decr stock --min 0',
     note: BOUND_NOTE,

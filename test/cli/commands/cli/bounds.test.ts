@@ -3,6 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import { serveCluster } from '../../served-cluster.ts';
 
+const INT64_MAX = 2n ** 63n - 1n;
 const UINT64_MAX = 2n ** 64n - 1n;
 const REFUSAL = 'nothing was changed, because n would cross its bound\n';
 
@@ -32,7 +33,7 @@ describe.each(['a single command', 'a script', 'a transaction', 'a transaction t
       ['3', 'decr n --min=2', '2'],
       ['3', 'incr n 2 --max 5', '5'],
       [null, 'incr n --max 1', '1'],
-      [`${UINT64_MAX - 1n}`, `incr n --max ${UINT64_MAX}`, `${UINT64_MAX}`],
+      [`${INT64_MAX - 1n}`, `incr n --max ${UINT64_MAX}`, `${INT64_MAX}`],
     ])('lets %s pass `%s`', async (before, line, after) => {
       const { ways, stored } = await newShell(before);
       expect({ code: (await ways[way](line)).code, count: stored('n') }).toEqual({ code: 0, count: after });
@@ -44,7 +45,7 @@ describe.each(['a single command', 'a script', 'a transaction', 'a transaction t
       ['3', 'incr n 3 --max 5'],
       [null, 'decr n --min 0'],
       [null, 'incr n --max 0'],
-      [`${UINT64_MAX}`, `incr n --max ${UINT64_MAX}`],
+      [`${INT64_MAX}`, `incr n --max ${UINT64_MAX}`],
     ])('keeps %s after `%s`, and exits with 1', async (before, line) => {
       const { ways, stored } = await newShell(before);
       expect(await ways[way](line)).toMatchObject({ code: 1, stderr: expect.stringContaining(REFUSAL) });
@@ -67,6 +68,22 @@ describe.each(['a single command', 'a script', 'a transaction', 'a transaction t
     });
   },
 );
+
+describe('incr and decr in a shell transaction', () => {
+  it('read only the other keys, so that a top-up commits while the account is in use', async () => {
+    const { script, replica, stored } = await newShell('2');
+    const { reads } = replica;
+    const { code, stdout } = await script(['begin', 'add topup:7 500', 'incr n 500', 'decr fees', 'commit']);
+    expect({ code, count: stored('n'), reads: replica.reads }).toEqual({ code: 0, count: '502', reads: reads + 1 });
+    expect(stdout).not.toContain('502');
+  });
+
+  it('fail the commit if the value is not a number', async () => {
+    const { script, stored } = await newShell('x');
+    const { code } = await script(['begin', 'set a 1', 'incr n', 'commit']);
+    expect({ code, n: stored('n'), a: stored('a') }).toEqual({ code: 65, n: 'x', a: null });
+  });
+});
 
 describe('a bound of raftkv cli', () => {
   it('leaves standard output to the count, or to JSON', async () => {

@@ -67,7 +67,7 @@ describe('a raftkv cli transaction', () => {
     ['set b --file /nonexistent/file', 65],
     ['set "a key" 1', 65],
     ['get "a key"', 65],
-    ['incr a', 2],
+    ['incr a x', 2],
     ['add a y', 1],
     ['touch a', 2],
     ['begin', 2],

@@ -210,7 +210,11 @@ describe('raftkv cli commands', () => {
       ]),
     );
     expect((await client.getItem('stock'))?.ttlSeconds).toBeGreaterThan(50);
-    for (const line of ['begin', 'incr stock', 'delete order']) await run(line);
+    for (const line of ['begin', 'incr stock']) await run(line);
+    await client.set('stock', '7');
+    expect(await run('commit')).toMatchObject({ isSuccess: true });
+    expect(await client.get('stock')).toBe('8');
+    for (const line of ['begin', 'incr stock', 'get stock', 'delete order']) await run(line);
     await client.set('stock', '9');
     expect(await run('commit')).toMatchObject({ isSuccess: false });
     for (const line of ['begin', 'set stock 0', 'abort']) await run(line);
