@@ -106,11 +106,11 @@ export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, s
 export async function transfer(store, from, to, amount) {
   if (!Number.isSafeInteger(amount) || amount < 0) throw new RangeError('amount must be a non-negative integer');
   // Two sums of one key would cancel out, whatever the balance.
-  if (from === to) return Number(await store.get(from)) >= amount;
+  if (from === to) return amount === 0 || BigInt.asIntN(64, BigInt((await store.get(from)) ?? 0)) >= amount;
   try {
     await store.transact(async (transaction) => {
       transaction.sum(from, -amount, { min: 0 });
-      // With a bound, this balance cannot wrap around at 2^64.
+      // With a bound, this balance cannot wrap around and turn into a debt.
       transaction.sum(to, amount, { min: 0 });
     });
     return true;
