@@ -295,7 +295,7 @@ print(time.monotonic() - started_at >= 3600, max(times[-1] - times[0] for times 
     const lines = await python(`
 print(store.commit([]), store.transact([], lambda: []), store.transact(['unset'], lambda _: []))
 print(store.commit({'op': 'set', 'key': key, 'value': key} for key in 'xy'), store.get('y').value)`);
-    expect(lines).toEqual(['None [] []', 'None y']);
+    expect(lines).toEqual(['[] [] []', "['stored', 'stored'] y"]);
   });
 
   it('stores 900 kB of non-ASCII text', async () => {
