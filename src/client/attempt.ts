@@ -304,12 +304,12 @@ export class TransactionAttempt {
     const existing = buffered ?? item;
     const current = parseCounter(key, existing?.value);
     const earlier = this.#knownSums.get(key);
-    const hasStopped = earlier !== undefined && current !== BigInt.asUintN(64, earlier.count + earlier.sum.delta);
+    const hasStopped = earlier !== undefined && earlier.count + earlier.sum.delta < 0n;
     if (hasStopped && startsOverAfterStop(earlier.sum, addition)) this.#judgeKnownSum(key);
     const known = this.#knownSums.get(key);
     const [count, sum] = [known?.count ?? current, combineSums(known?.sum, addition)];
     this.#knownSums.set(key, { count, sum });
-    const total = sum.bounds ? addToCounter(count, sum.delta) : addToCounter(current, addition.delta);
+    const total = addToCounter(count, sum.delta);
     const { ttlSeconds } = addition;
     if (existing === null && ttlSeconds === undefined) return total;
     const value = Buffer.from(`${total}`);

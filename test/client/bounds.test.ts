@@ -44,6 +44,7 @@ const CASES: readonly (readonly [string | null, readonly Addition[], string | un
 const NET_CASES: typeof CASES = [
   ['2', [[-5, { min: 0 }], [3]], '0'],
   ['20', [[-20], [15, { max: 10 }]], '15'],
+  [`${UINT64_MAX - 4n}`, [[8], [-8]], `${UINT64_MAX - 4n}`],
   ['2', [[-5], [-1, { min: 0 }], [10]], '9'],
   ['2', [[-1, { min: 0 }], [-2]], undefined],
   [
@@ -241,7 +242,7 @@ describe('random additions in one transaction', () => {
     fc.record({ min: bound, max: bound.map((max) => max && max + 6), ttlSeconds: fc.constantFrom(undefined, 60, 90) }),
   ) as fc.Arbitrary<Addition>;
   const program = fc.record({
-    before: fc.constantFrom(null, '0', '3', '9', `${2n ** 64n - 20n}`),
+    before: fc.constantFrom(null, '0', '3', '9', `${2n ** 64n - 5n}`, `${2n ** 64n - 20n}`),
     additions: fc
       .array(addition, { minLength: 1, maxLength: 5 })
       .map((all) => all.filter(([, { min, max } = {}]) => !(Number(min) > Number(max)))),
