@@ -254,7 +254,7 @@ class Store:
     def sum(self, key, by=1, *, request_id=None, **options):
         """Adds to a counter and returns the new number. A missing counter counts as 0, and a decrease stops at 0.
 
-        `ttl` applies to a new counter. Without it, a decrease does not create the counter.
+        `ttl` applies to a new counter. Without it, a decrease does not create the counter, but adding 0 does.
 
         If a decrease would cross `min`, or an increase `max`, it changes nothing, and raises NOT_COMMITTED with the
         reason 'outOfBounds'. With either bound, the result is negative if the counter is in debt.
@@ -680,7 +680,7 @@ def _body(operations):
 def _encodable(operation):
     """JSON has no infinity, and a node reads a large number exactly only from a string."""
     return {
-        name: str(value) if isinstance(value, int) and value >= 2**53 else value
+        name: str(value) if name in ('by', 'min', 'max') and isinstance(value, int) and value >= 2**53 else value
         for name, value in operation.items()
         if (name, value) != ('max', math.inf)
     }
