@@ -99,6 +99,12 @@ const REQUESTS: readonly HttpRequest[] = [
   { line: 'GET /items/tree:leaf?cluster=' },
   transaction('that removes a TTL', { op: 'touch', key: 'tree:leaf', ttl: 'never' }),
   { line: 'PUT /items/tree:leaf?ttl=never', body: 'text' },
+  { line: 'PUT /items/debt', body: '18446744073709551586' },
+  transaction('that spends on a debt', { op: 'sumdown', key: 'debt', min: 0, max: 100 }),
+  transaction('that pays a debt', { op: 'sumup', key: 'debt', by: 35, min: 0, max: 100 }),
+  transaction('without an upper bound', { op: 'sumup', key: 'debt', max: 'Infinity' }),
+  transaction('that decreases a missing counter', { op: 'sumdown', key: 'refund' }),
+  { line: 'GET /items/refund' },
 ];
 
 /** Returns the status codes, headers, fields and events of the HTTP client API at `base`. */

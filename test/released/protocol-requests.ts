@@ -211,6 +211,12 @@ export const EXTENSION_REQUESTS: readonly string[] = [
   'follow lock W1000',
 
   'ms held 36 E40 T30\r\n10cc10cc-0000-8000-0000-000000000000\r\nlist * l',
+
+  'set debt 0 0 20\r\n18446744073709551586\r\nsumdown debt 1 0 0',
+  'sumup debt 10 0 100',
+  'begin\r\nsumup debt 25 0 18446744073709551615\r\ncommit\r\nget debt',
+  'sumup debt 9223372036854775807 0 18446744073709551615',
+  'begin\r\nsumdown refund 2 -1\r\ncommit\r\nget refund',
 ];
 
 /** To a node with an `authFile` in which `ada` has the password `secret`. */
