@@ -189,11 +189,16 @@ export function guardOf(key: string, item: Pick<Item, 'value' | 'flags'> | undef
   return { op: Op.guard, key, value, arg: BigInt(item?.flags ?? 0) };
 }
 
-/** Whether a sum, whose value is its bound, would move the counter beyond that bound. */
+/**
+ * Whether a sum, whose value is its bound, would move the counter beyond that bound. As from cluster level 12, a count
+ * of 2^63 or more is a debt, and no increase may reach that.
+ */
 function crossesBound({ op, value = '', arg = 0n }: Command, counter: string): boolean {
   const count = numberIn(counter);
   if (count === null || arg === 0n) return false;
-  return op === Op.sumUp ? count + arg > BigInt(value) : count - arg < BigInt(value);
+  const balance = BigInt.asIntN(64, count);
+  if (op === Op.sumDown) return balance - arg < BigInt(value);
+  return balance + arg > BigInt(value) || balance + arg >= 2n ** 63n;
 }
 
 function isMet({ op, key = '', value = '', arg = 0n }: Command, item: Item | undefined): boolean {

@@ -204,7 +204,7 @@ export class Client {
     this.served++;
     const output = outputOf(input, reply);
     if (output.kind === 'value' && output.unique !== null) this.#uniques.set(input.key, output.unique);
-    this.#history.record(this.id, input, output, call);
+    this.#history.record(this.id, this.#boundRefusals.withRules(input, call, true), output, call);
     if (input.key === this.#ownKey) this.#checkOwn(input, output);
   }
 
@@ -213,7 +213,7 @@ export class Client {
     if (input.key === this.#ownKey) this.#takeNewOwnKey();
     if (input.kind === 'get' || input.kind === 'gets' || input.kind === 'gat' || input.kind === 'gats') return;
     if (input.kind === 'touch') return;
-    this.#history.record(this.id, input, undefined, call);
+    this.#history.record(this.id, this.#boundRefusals.withRules(input, call, false), undefined, call);
   }
 
   #disconnect(why: string): void {

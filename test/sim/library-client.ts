@@ -144,8 +144,10 @@ export class LibraryClient {
     const isOwn = this.#random.chance(0.4);
     const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#generate(isOwn));
     const connectionsUsed = this.#connectionsUsed;
+    const call = this.#world.nextTimestamp();
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
-    if (isOwn) this.#checkOwn(requests, outputs, this.#connectionsUsed > connectionsUsed);
+    const inputs = requests.map(({ input }) => this.#boundRefusals.withRules(input, call, true));
+    if (isOwn) this.#checkOwn(inputs, outputs, this.#connectionsUsed > connectionsUsed);
     this.begin();
   }
 
@@ -182,7 +184,7 @@ export class LibraryClient {
     this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
     if (output === 'nothing') return output;
     if (output?.kind === 'reply' && this.#boundRefusals.recognize(output.text, call)) return 'nothing';
-    this.#history.record(this.#id, input, output, call);
+    this.#history.record(this.#id, this.#boundRefusals.withRules(input, call, output !== undefined), output, call);
     if (output?.kind === 'value' && output.unique !== null) this.#uniques.set(key, output.unique);
     return output;
   }
@@ -204,10 +206,10 @@ export class LibraryClient {
    * No other client uses this key, so every reply is predictable. Only after a failover may a read also see writes
    * that were issued after it.
    */
-  #checkOwn(requests: readonly Request[], outputs: readonly Outcome[], mayHaveFailedOver: boolean): void {
+  #checkOwn(inputs: readonly MemcachedInput[], outputs: readonly Outcome[], mayHaveFailedOver: boolean): void {
     const reads: { readonly value: string | null; readonly from: number }[] = [];
     const values = [this.#ownState.value];
-    for (const [i, { input }] of requests.entries()) {
+    for (const [i, input] of inputs.entries()) {
       const output = outputs[i];
       if (input.key !== this.#ownKey || output === 'nothing') continue;
       if (output?.kind === 'value' || output?.kind === 'miss') {

@@ -147,6 +147,8 @@ export interface Plan {
 interface UpgradePlan {
   /** The nodes that first start with the older version. */
   readonly older: readonly number[];
+  /** How many protocol versions the older version hides, so that the cluster starts at a level with earlier rules. */
+  readonly hiddenProtocols: number;
 }
 
 interface Misconfiguration {
@@ -237,6 +239,8 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
   const hasLogins = new Random(seed, 18).chance(LOGINS_SHARE);
+  // The checks of logins need `ACCESS_PROTOCOL`.
+  const hiddenProtocols = new Random(seed, 32).pick([0, 1, hasLogins ? 1 : 2]);
   return {
     seed,
     nodeIds,
@@ -295,7 +299,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     hashInterval: random.pick([8, 64]),
     faults: isMixed ? withUpgrades(upgrading, randomFaults) : randomFaults,
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
-    upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
+    upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null), hiddenProtocols } : null,
     hasLogins,
     changesAccess: hasLogins && sustainedFault === null && new Random(seed, 21).chance(ACCESS_CHANGES_SHARE),
     sessionsMax: new Random(seed, 31).pick([null, null, null, null, null, null, 1, 2, 4]),

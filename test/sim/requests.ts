@@ -4,6 +4,9 @@ import type { KeyKind } from './history.ts';
 
 /** Generates the requests of simulated clients, and encodes them for the wire. */
 
+/** Exact as a double. */
+const BOUND_ABOVE_INT64 = 1e19;
+
 export interface Request {
   readonly input: MemcachedInput;
   readonly text: string;
@@ -56,6 +59,12 @@ export function generateForKey(
 
 function generateForNumber(random: Random, key: string): Request {
   if (random.chance(0.3)) return generateBoundedSum(random, key);
+  if (random.chance(0.05)) return request({ kind: 'delete', key });
+  if (random.chance(0.1)) {
+    // A small debt, or a count near the largest that is not a debt.
+    const count = random.pick([2n ** 64n, 2n ** 63n + 2n]) - BigInt(1 + random.below(12));
+    return request({ kind: 'set', key, value: `${count}` });
+  }
   const roll = random.below(10);
   if (roll < 4) return request({ kind: 'incr', key, delta: 1 + random.below(9) });
   if (roll < 6) return request({ kind: 'decr', key, delta: 1 + random.below(9) });
@@ -65,7 +74,9 @@ function generateForNumber(random: Random, key: string): Request {
 
 /** The numbers are small, so that a result is often exactly at its bound, or just beyond it. */
 function generateBoundedSum(random: Random, key: string): Request {
-  return request({ kind: random.pick(['sumup', 'sumdown']), key, delta: random.below(9), bound: random.below(16) });
+  const kind = random.pick(['sumup', 'sumdown'] as const);
+  const bound = random.chance(0.25) ? BOUND_ABOVE_INT64 : random.below(16);
+  return request({ kind, key, delta: random.below(9), bound, skipsCreation: random.chance(0.3) });
 }
 
 function generateForExpiring(random: Random, key: string, name: string): Request {

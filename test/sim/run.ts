@@ -44,10 +44,14 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const tables = [newer.largeTable, (older ?? newer).largeTable];
   const { sessionsMax } = newer.largeTable;
   for (const table of tables) table.sessionsMax = plan.sessionsMax ?? sessionsMax;
+  const olderVersions: { protocolMax: number } = (older ?? newer).supportedVersions;
+  const { protocolMax } = olderVersions;
+  olderVersions.protocolMax -= plan.upgrade?.hiddenProtocols ?? 0;
   try {
     return runPlan(plan, onTrace);
   } finally {
     for (const table of tables) table.sessionsMax = sessionsMax;
+    olderVersions.protocolMax = protocolMax;
   }
 }
 

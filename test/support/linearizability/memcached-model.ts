@@ -22,7 +22,13 @@ type BoundedSum = {
   readonly key: string;
   readonly delta: number;
   readonly bound: number;
+  /** Whether a missing counter stays missing. */
+  readonly skipsCreation?: boolean;
+  /** The rules that may have judged the sum, because a history can span an upgrade. By default, only `signed`. */
+  readonly rules?: readonly BoundRule[];
 };
+/** From cluster level 12, a count of 2^63 or more is a debt, and no increase may reach that. */
+export type BoundRule = 'unsigned' | 'signed';
 /** A pseudo-operation that no client sends: the item that holds `value` has a TTL, and may expire at any time. */
 type Expiry = { readonly kind: 'expire'; readonly key: string; readonly value: string };
 export type MemcachedInput = Read | Write | Expiry;
@@ -91,7 +97,7 @@ export function withoutPadding(value: string): string {
 
 function stepWrite(state: State, input: Write, output: MemcachedOutput | undefined): State | undefined {
   const { reply, after } =
-    'bound' in input ? applySum(state.value ?? '0', input) : applyCommand(state.value, state.unique, input);
+    'bound' in input ? applySum(state.value, input, output) : applyCommand(state.value, state.unique, input);
   if (output !== undefined) {
     if (output.kind !== 'reply') return undefined;
     if (REFUSALS.includes(output.text)) return input.kind === 'set' ? without(state) : state;
@@ -104,13 +110,23 @@ function stepWrite(state: State, input: Write, output: MemcachedOutput | undefin
   return after === null ? without(state) : written(state, after);
 }
 
-function applySum(value: string, { kind, delta, bound }: BoundedSum): Outcome {
-  const count = numberIn(value);
-  const isUp = kind === 'sumup';
-  const isStopped =
-    count !== null && delta > 0 && (isUp ? count + BigInt(delta) > bound : count - BigInt(delta) < bound);
-  if (isStopped) return { reply: 'OUT_OF_BOUNDS', after: undefined };
-  return applyCommand(value, null, { kind: isUp ? 'incr' : 'decr', delta });
+function applySum(value: string | null, sum: BoundedSum, output: MemcachedOutput | undefined): Outcome {
+  const { kind, delta, skipsCreation, rules = ['signed'] } = sum;
+  const count = numberIn(value ?? '0');
+  const stops = (rule: BoundRule) => count !== null && crossesBound(count, sum, rule);
+  // Where the rules disagree, the reply shows which one applied.
+  const wasRefused = output?.kind === 'reply' && output.text === 'OUT_OF_BOUNDS';
+  if (wasRefused ? rules.some(stops) : rules.every(stops)) return { reply: 'OUT_OF_BOUNDS', after: undefined };
+  const outcome = applyCommand(value ?? '0', null, { kind: kind === 'sumup' ? 'incr' : 'decr', delta });
+  return value === null && skipsCreation ? { ...outcome, after: undefined } : outcome;
+}
+
+function crossesBound(count: bigint, { kind, delta, bound }: BoundedSum, rule: BoundRule): boolean {
+  if (delta === 0) return false;
+  const before = rule === 'signed' ? BigInt.asIntN(64, count) : count;
+  if (kind === 'sumdown') return before - BigInt(delta) < bound;
+  const after = before + BigInt(delta);
+  return after > bound || (rule === 'signed' && after >= 2n ** 63n);
 }
 
 /** Whether the item's CAS value, which has not been observed yet, could be `unique`. */
@@ -196,7 +212,7 @@ export function requestText(input: MemcachedInput, exptime = 0): string {
       return `${kind} ${key} ${input.delta}\r\n`;
     case 'sumup':
     case 'sumdown':
-      return `${kind} ${key} ${input.delta} ${exptime} ${input.bound}\r\n`;
+      return `${kind} ${key} ${input.delta} ${input.skipsCreation ? -1 : exptime} ${input.bound}\r\n`;
     case 'expire':
       throw new RangeError('no client sends this');
   }
