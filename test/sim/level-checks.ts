@@ -15,8 +15,9 @@ import type { World } from './world.ts';
 
 /**
  * Invariants of mixed-version clusters (docs/internals/formats.md). A node never holds an entry or state of a cluster
- * level that its version does not support, and never connects to a node that does. A leader raises the level above the
- * base level only when all members have supported it for long enough, or an operator requests it.
+ * level that its version does not support, and never connects to a node that does. A new cluster serves only at a
+ * level that is as high as its founding members' versions allow. A leader raises the level further only when all
+ * members have supported it for long enough, or an operator requests it.
  */
 
 /** What an incarnation has learned from another node's handshakes. */
@@ -33,8 +34,10 @@ export class LevelChecks {
   readonly #levelDelayMs: number;
   readonly #machines = new WeakMap<Incarnation, StateMachine>();
   readonly #peerVersions = new WeakMap<Incarnation, Map<NodeId, PeerVersion>>();
-  /** Incarnations that have seen a peer reconnect with a different version. */
-  readonly #sawUpgrade = new WeakSet<Incarnation>();
+  /** The highest level that each founding member has supported before the first level entry. */
+  readonly #founderLevels: Map<NodeId, number>;
+  /** The highest level that every version supports that has run before the first level entry. */
+  #foundingLevelMin = Number.POSITIVE_INFINITY;
   /** When an operator's request to raise the level expires, on the clock of the incarnation that received it. */
   readonly #requestDeadlinesMs = new WeakMap<Incarnation, number>();
   /** The level entries that leaders have appended. */
@@ -42,11 +45,12 @@ export class LevelChecks {
   /** The highest cluster level of any data that has ever been on each node's disk. */
   readonly #onDisk = new Map<NodeId, number>();
 
-  constructor(world: World, network: Network, { levelDelayMs }: Plan) {
+  constructor(world: World, network: Network, { levelDelayMs, nodeIds }: Plan) {
     this.boundRefusals = new BoundRefusals(world);
     this.#world = world;
     this.#network = network;
     this.#levelDelayMs = levelDelayMs;
+    this.#founderLevels = new Map(nodeIds.map((id) => [id, 0]));
     network.onConnect = (one, other) => {
       this.#checkConnection(one, other);
       this.#checkConnection(other, one);
@@ -56,6 +60,7 @@ export class LevelChecks {
 
   opened(incarnation: Incarnation, { log }: Core, machine: StateMachine): void {
     this.#machines.set(incarnation, machine);
+    if (this.#entries.length === 0) this.#recordFounder(incarnation);
     this.#checkSupported(incarnation, machine.level, 'a state');
     for (let index = log.firstCachedIndex; index <= log.lastIndex; index++) {
       const entry = log.cachedEntryAt(index);
@@ -118,21 +123,27 @@ export class LevelChecks {
     );
   }
 
+  #recordFounder({ nodeId, binary }: Incarnation): void {
+    const [before, level] = [this.#founderLevels.get(nodeId), binary.highestSupportedLevel()];
+    if (before !== undefined) this.#founderLevels.set(nodeId, Math.max(before, level));
+    this.#foundingLevelMin = Math.min(this.#foundingLevelMin, level);
+  }
+
   #recordHandshake(incarnation: Incarnation, peer: NodeId, binary: Binary): void {
     const peerVersions = this.#peerVersions.get(incarnation) ?? new Map<NodeId, PeerVersion>();
     this.#peerVersions.set(incarnation, peerVersions);
     const { protocolMax } = binary.supportedVersions;
-    const before = peerVersions.get(peer)?.protocolMax;
-    if (before === protocolMax) return;
-    if (before !== undefined) this.#sawUpgrade.add(incarnation);
+    if (peerVersions.get(peer)?.protocolMax === protocolMax) return;
     peerVersions.set(peer, { protocolMax, sinceMs: incarnation.clock.monotonicMs() });
   }
 
   /** Checks what a leader must know about each member before it appends a level entry. */
   #checkRaise(incarnation: Incarnation, core: Core, level: number): void {
     this.#world.trace(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
-    // Every node that can connect supports the base level.
-    if (level <= incarnation.binary.baseLevel()) return;
+    // Nodes serve as soon as they have applied any level entry. A leader that was rolled back can only offer its own.
+    const levelMin = Math.min(this.#foundingLevelMin, incarnation.binary.highestSupportedLevel());
+    if (level < levelMin) this.#fail(`leader ${core.id} lets a new cluster serve at level ${level}, not ${levelMin}`);
+    if (level <= Math.min(...this.#founderLevels.values())) return;
     const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
     const activeConfigurations = [committedIn(core), ...later.map(({ configuration }) => configuration)];
     const others = activeConfigurations
@@ -145,9 +156,7 @@ export class LevelChecks {
       this.#fail(`leader ${core.id} raises the level to ${level}, though member ${id} ${why}`);
     }
     const nowMs = incarnation.clock.monotonicMs();
-    const isNew = core.leading?.firstIndex === 1 && !this.#sawUpgrade.has(incarnation);
-    if (isNew || nowMs <= (this.#requestDeadlinesMs.get(incarnation) ?? -1) || this.#isRaisePending(core, level))
-      return;
+    if (nowMs <= (this.#requestDeadlinesMs.get(incarnation) ?? -1) || this.#isRaisePending(core, level)) return;
     const peerVersions = this.#peerVersions.get(incarnation);
     const sinceMs = Math.max(0, ...others.map((id) => peerVersions?.get(id)?.sinceMs ?? nowMs));
     if (nowMs - sinceMs >= this.#levelDelayMs) return;
