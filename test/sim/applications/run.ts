@@ -6,6 +6,7 @@ import { Faults } from './faults.ts';
 import { overload } from './overload.ts';
 import { withSimulatedPlatform } from './platform.ts';
 import { Stage, type Workload } from './stage.ts';
+import { balances } from './workloads/balances.ts';
 import { caches } from './workloads/caches.ts';
 import { callOrder } from './workloads/call-order.ts';
 import { contention } from './workloads/contention.ts';
@@ -50,6 +51,7 @@ const WORKLOADS = [
   quotas,
   counters,
   sales,
+  balances,
   sessions,
   caches,
 ];

@@ -46,7 +46,8 @@ function written(state: State, number: number, { flags = 0, ttlSeconds, keepTtl 
   return { number, flags, ttl: (keepTtl ? state?.ttl : ttlSeconds) || null };
 }
 
-function counted({ state, by, ttlSeconds }: Input): NonNullable<State> {
+function counted({ state, by, ttlSeconds }: Input): State {
+  if (state === null && by < 0 && ttlSeconds === undefined) return null;
   return { flags: 0, ttl: ttlSeconds ?? null, ...state, number: Math.max(0, (state?.number ?? 0) + by) };
 }
 
@@ -68,7 +69,7 @@ const COMMON: Operations<RaftkvClient | TransactionContext> = {
   }),
   incr: (target, input) => ({
     returned: target.incr(input.key, input.by, { ttlSeconds: input.ttlSeconds }),
-    result: BigInt(counted(input).number),
+    result: BigInt(counted(input)?.number ?? 0),
     state: counted(input),
   }),
 };

@@ -11,9 +11,12 @@ interface Kind {
   readonly call: (store: RaftkvClient, key: string, other: string) => Promise<unknown>;
   readonly apply?: (model: Model, key: string, other: string) => unknown;
   readonly isChecked?: true;
+  readonly resultIfMissing?: number;
 }
 
-const add = (model: Model, key: string, by: number) => model.set(key, Math.max(0, (model.get(key) ?? 0) + by));
+/** A decrease does not create a counter. */
+const add = (model: Model, key: string, by: number) =>
+  by < 0 && !model.has(key) ? model : model.set(key, Math.max(0, (model.get(key) ?? 0) + by));
 const counts = { isChecked: true, apply: (model: Model, key: string) => add(model, key, 1) } as const;
 
 /** A transaction that reads and writes a key is not among them, because it takes two round trips by nature. */
@@ -28,7 +31,12 @@ const KINDS = Object.entries<Kind>({
   staleDelete: { call: (store, key) => store.delete(key, '1') },
   touch: { call: (store, key) => store.touch(key, 600) },
   incr: { ...counts, call: (store, key) => store.incr(key) },
-  decr: { isChecked: true, call: (store, key) => store.incr(key, -3), apply: (model, key) => add(model, key, -3) },
+  decr: {
+    isChecked: true,
+    resultIfMissing: 0,
+    call: (store, key) => store.incr(key, -3),
+    apply: (model, key) => add(model, key, -3),
+  },
   counter: { ...counts, call: (store, key) => counter(store, key).add() },
   update: { ...counts, call: (store, key) => store.update(key, (text) => `${Number(text) + 1}`) },
   updateFlags: { ...counts, call: (store, key) => store.update(key, (text) => `${Number(text) + 1}`, { flags: 1 }) },
@@ -101,7 +109,7 @@ async function countBursts(s: Scene): Promise<void> {
       for (const index of range(length)) {
         const { name, kind, key, other } = next(index);
         kind.apply?.(model, key, other);
-        const expected = model.get(key) ?? -1;
+        const expected = model.get(key) ?? kind.resultIfMissing ?? -1;
         const check = (result: unknown) => s.equal(`${name} among ${description}`, Number(result ?? -1), expected);
         calls.push(kind.call(s.store, key, other).then(kind.isChecked && check));
         // Only the next event loop iteration is sure to come after the promise of a transaction's function.

@@ -1,9 +1,8 @@
-import { reasonOf } from '../../../../src/base/errors.ts';
 import type { RaftkvClient, TransactionContext } from '../../../../src/client/main.ts';
 import { counter } from '../../../../src/coordination/main.ts';
 import { type Application, type Outcome, OwnError } from '../application.ts';
 import type { Stage, Workload } from '../stage.ts';
-import { checkKeyHistory, type KeyCall } from './key-history.ts';
+import { asRefusal, checkKeyHistory, type KeyCall, REFUSED } from './key-history.ts';
 
 /**
  * "Calls on the same key take effect in the order you make them, even if you don't await them."
@@ -42,9 +41,6 @@ const counted = (state: State, n: number) => [plus(state, n), numberIn(plus(stat
 const added = (state: State, n: number) => state ?? written(n, false);
 
 const BOUNDS = { min: 5, max: 25 };
-/** The result of a call that its bound has stopped. The calls after it must proceed as if it had not been made. */
-const REFUSED = 'refused';
-const asRefusal = (error: unknown) => (reasonOf(error) === 'OUT_OF_BOUNDS' ? REFUSED : Promise.reject(error));
 
 function bounded(state: State, n: number, hasResult: boolean): readonly [State, unknown] {
   const total = (state?.number ?? 0) + n;
@@ -149,7 +145,7 @@ const METHODS: Readonly<Record<string, Method>> = {
   },
   transactSet: { transact: (tx, { key, n }) => tx.set(key, `${n}`), model: (_, n) => [written(n, false), undefined] },
   transactSum: { transact: (tx, { key, n }) => tx.sum(key, n), model: (s, n) => [plus(s, n), undefined] },
-  transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [plus(s, -n), undefined] },
+  transactSubtract: { transact: (tx, { key, n }) => tx.sum(key, -n), model: (s, n) => [s && plus(s, -n), undefined] },
   transactNetChange: {
     transact(tx, { key, n }) {
       tx.sum(key, -n, { min: BOUNDS.min });

@@ -1,6 +1,11 @@
+import { reasonOf } from '../../../../src/base/errors.ts';
 import type { Application } from '../application.ts';
 
 /** Checks one application's calls on a key against a model. Calls that promise to have had no effect are left out. */
+
+/** The result of a call that its bound has stopped. The calls after it must proceed as if it had not been made. */
+export const REFUSED = 'refused';
+export const asRefusal = (error: unknown) => (reasonOf(error) === 'OUT_OF_BOUNDS' ? REFUSED : Promise.reject(error));
 
 export interface KeyCall<State> {
   readonly name: string;
