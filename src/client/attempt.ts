@@ -341,11 +341,11 @@ export class TransactionAttempt {
 }
 
 /**
- * Whether `later` begins a new net change if `earlier` has stopped at 0. Netting them would bring back the part of the
- * decrease that was not taken. That is harmless only if `later` is another decrease without a `min`.
+ * Whether `later` begins a new net change if `earlier` has stopped at 0. Netting them would set the increase against
+ * the part of the decrease that was not taken.
  */
 function startsOverAfterStop(earlier: Sum, later: Sum): boolean {
-  return earlier.bounds?.min === undefined && (later.delta > 0n || later.bounds?.min !== undefined);
+  return earlier.bounds?.min === undefined && later.delta > 0n;
 }
 
 function parseCounter(key: string, value: Uint8Array | undefined): bigint {

@@ -45,7 +45,8 @@ const NET_CASES: typeof CASES = [
   ['2', [[-5, { min: 0 }], [3]], '0'],
   ['20', [[-20], [15, { max: 10 }]], '15'],
   [`${UINT64_MAX - 4n}`, [[8], [-8]], `${UINT64_MAX - 4n}`],
-  ['2', [[-5], [-1, { min: 0 }], [10]], '9'],
+  // A min keeps the whole net change from stopping at 0.
+  ['2', [[-5], [-1, { min: 0 }], [10]], '6'],
   ['2', [[-1, { min: 0 }], [-2]], undefined],
   [
     '5',

@@ -2,7 +2,13 @@
 
 import { RaftkvError } from '../../base/errors.ts';
 import { nodesText } from '../../base/format.ts';
-import { baseLevel, highestLevelForProtocol, highestSupportedLevel, supportedVersions } from '../../base/versions.ts';
+import {
+  baseLevel,
+  FIRST_LEVEL,
+  highestLevelForProtocol,
+  highestSupportedLevel,
+  supportedVersions,
+} from '../../base/versions.ts';
 import { acceptsProposals } from '../../raft/local-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
@@ -75,6 +81,8 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
    * member can append the first level entry, because that entry precedes every membership change.
    */
   #lowestLevel(): number {
+    // A founder that was rolled back has chosen another level, and must not be locked out.
+    if (this.#level > FIRST_LEVEL) return baseLevel();
     const foundingLevel = this.context.meta.first?.foundingLevel ?? 0;
     return Math.max(baseLevel(), Math.min(foundingLevel, highestSupportedLevel()));
   }
