@@ -14,7 +14,7 @@
 import { randomInt, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hold, keyPart, lead } from 'raftkv';
+import { hold, keyPart, lead, parseJson, stringifyJson } from 'raftkv';
 
 /** @import { Fenced, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
 /** @typedef {Fenced<RaftkvClient>['transact']} Transact */
@@ -98,7 +98,7 @@ export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
   const id = `${Date.now()}-${randomUUID()}`;
   // A job without a delay must not wait for a worker whose clock is behind.
   const dueMs = delayMs > 0 ? Date.now() + delayMs : 0;
-  const job = { attempts: 0, dueMs, json: JSON.stringify(data ?? null) };
+  const job = { attempts: 0, dueMs, json: stringifyJson(data ?? null) };
   transaction.set(`${todoPrefix(queue)}${randomInt(PARTITIONS)}:${id}`, encode(job));
   return id;
 }
@@ -294,7 +294,7 @@ async function runJob(worker, transact, key) {
   const complete = async (transaction) => {
     if ((await transaction.get(key)) === null) return;
     transaction.delete(key);
-    await worker.handler(transaction, { ...job, data: JSON.parse(recorded.json) });
+    await worker.handler(transaction, { ...job, data: parseJson(recorded.json) });
   };
   // A failure needs no write, because the retry is already scheduled.
   await transact(complete, { signal: job.signal }).catch((error) => {

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hold, keyPart, lead, lock, RaftkvError } from 'raftkv';
+import { hold, keyPart, lead, lock, parseJson, RaftkvError, stringifyJson } from 'raftkv';
 
 /** @import { Fenced, Lock, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
 /** @typedef {Lock & Fenced<RaftkvClient>} HeldLock */
@@ -226,14 +226,14 @@ export async function openNearCache(store, prefix) {
 export async function readCached(store, key, load) {
   const item = await store.getItem(key).catch(console.error);
   if (item === undefined) return load();
-  if (item !== null && item.value.length > 0) return JSON.parse(item.value.toString());
+  if (item !== null && item.value.length > 0) return parseJson(item.value.toString());
   // Add an empty placeholder. If the row changes during the load,
   // the placeholder is deleted, and `cas` does not store the stale value.
   if (item === null) await store.add(key, '', { ttlSeconds: 60 }).catch(console.error);
   const placeholder = await store.getItem(key).catch(console.error);
   const value = await load();
   if (!placeholder || value === undefined) return value;
-  await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 }).catch(console.error);
+  await store.cas(key, stringifyJson(value), placeholder.unique, { ttlSeconds: 3600 }).catch(console.error);
   return value;
 }
 

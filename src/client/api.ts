@@ -192,7 +192,7 @@ export interface Change {
 export interface Transaction {
   /** Returns the value as UTF-8 text, or null if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or null if the key does not exist. */
+  /** Returns the value parsed as JSON, or null if the key does not exist. A large integer may be a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** Returns the item with its metadata, or null. `unique` is empty for an item that this transaction writes. */
   getItem(key: string): Promise<Item | null>;
@@ -288,7 +288,7 @@ export interface CallTrace {
 export interface Client {
   /** Returns the value as UTF-8 text, or null if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or null if the key does not exist. */
+  /** Returns the value parsed as JSON, or null if the key does not exist. A large integer may be a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** Returns the value as bytes with its metadata, or null if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
@@ -299,7 +299,7 @@ export interface Client {
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   /** Stores the value, replacing any existing item. It never expires, unless `options` sets or keeps a TTL. */
   set(key: string, value: string | Uint8Array, options?: SetOptions & CallOptions): Promise<void>;
-  /** Stores the value as JSON. */
+  /** Stores the value as JSON. A `bigint` is written as a number. */
   setJson(key: string, value: unknown, options?: SetOptions & CallOptions): Promise<void>;
   /** Stores the value only if the key does not exist. Returns whether it was stored. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions & CallOptions): Promise<boolean>;

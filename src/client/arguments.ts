@@ -202,7 +202,7 @@ export function toBytes(value: string | Uint8Array): Uint8Array {
   if (isUint8Array(value)) return value;
   // Suggesting `setJson` would turn an `add` or `cas` into an unconditional write.
   throw invalidRequestError(
-    `a value must be text or a Uint8Array, not ${previewValue(value)}; use JSON.stringify for JSON`,
+    `a value must be text or a Uint8Array, not ${previewValue(value)}; use stringifyJson for JSON`,
   );
 }
 
@@ -221,28 +221,6 @@ export function checkChangeResult<Result>(result: Result): Result {
       'Remove async, or use transact, which awaits its function.',
     );
   return result;
-}
-
-/** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
-export function toJson(key: string, value: unknown): string {
-  const type = Object(value).constructor?.name ?? 'Object';
-  let reason = `its type is ${value === undefined ? 'undefined' : type}`;
-  let remedy = isPromise(value)
-    ? 'Await it first.'
-    : 'Pass a plain object, an array, text, a number, a boolean or null.';
-  try {
-    const text = JSON.stringify(value);
-    // A Map, or a promise that was not awaited, serializes to `{}`.
-    if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
-  } catch (error) {
-    reason = error instanceof Error ? error.message : String(error);
-    remedy = 'Convert it first. For a bigint, such as the result of incr, use Number(…) or String(…).';
-  }
-  throw new RaftkvError(
-    'REQUEST_INVALID',
-    `the value of ${previewValue(key)} can't be stored as JSON: ${reason}`,
-    remedy,
-  );
 }
 
 /** Returns the signed amount of an `incr`. */

@@ -7,13 +7,13 @@ import {
   checkSetOptions,
   INCR_OPTION_RULES,
   toBytes,
-  toJson,
   UINT64_MAX,
   WRITE_OPTION_RULES,
 } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
 import { DecodedValues } from './decoded-values.ts';
 import { buildReplacementWrite, buildWrite, storeCommand, type Write } from './items.ts';
+import { toJson } from './json.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
 import { addToCounter, checkBound, combineSums, resultOf, type Sum, sumCommand, toSum } from './sums.ts';
@@ -333,7 +333,6 @@ export class TransactionAttempt {
 
   #checkWritable(key: string): void {
     this.#commands.toPrefixedKey(key);
-    this.#decoded.checkWrite(key);
     if (!this.#hasEnded) return;
     const remedy = "Await everything that the transaction's function starts.";
     throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);

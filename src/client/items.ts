@@ -1,8 +1,6 @@
 /** Encodes writes for the text protocol, and decodes the items in responses. */
 import type { Clock } from '../base/clock.ts';
-import { previewValue } from '../base/errors.ts';
 import type { Item, SetOptions, UpdateOptions } from './api.ts';
-import { failureError } from './nodes/outcomes.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
 const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 3600;
@@ -102,17 +100,4 @@ export function itemFromMetaFlags(words: ReadonlyMap<string, string>, value: Buf
     flags: Number(words.get('f')),
     ttlSeconds: ttlSeconds < 0 ? null : ttlSeconds,
   };
-}
-
-/** Returns null for a missing value. @throws RaftkvError REQUEST_REFUSED */
-export function parseJson(key: string, value: Buffer | string | null | undefined) {
-  const text = value?.toString() ?? 'null';
-  try {
-    return JSON.parse(text);
-  } catch {
-    throw failureError('REQUEST_REFUSED', {
-      message: `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
-      reason: 'INVALID_JSON',
-    });
-  }
 }

@@ -17,6 +17,7 @@ import { parseUrl } from './options.ts';
 import { checkUnused } from './unused-arguments.ts';
 
 export type * from './api.ts';
+export { parseJson, stringifyJson } from './json.ts';
 export { keyPart } from './key-part.ts';
 export { type ErrorCode, type ErrorReason, RaftkvError };
 

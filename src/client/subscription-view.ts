@@ -4,7 +4,7 @@
  */
 import { inspect } from 'node:util';
 import type { Item, Subscription } from './api.ts';
-import { parseJson } from './items.ts';
+import { fromJson } from './json.ts';
 import { checkMethods } from './unused-arguments.ts';
 
 type Decode<Source, Value> = (key: string, source: Source) => Value;
@@ -51,7 +51,7 @@ export function createSubscriptionView<Value>(
 export function createJsonDecoder<Value>(): Decode<Item, Value> {
   const cache = new WeakMap<Item, { readonly value: Value }>();
   return (key, item) => {
-    const parsed = cache.get(item) ?? { value: parseJson(key, item.value) };
+    const parsed = cache.get(item) ?? { value: fromJson(key, item.value) };
     cache.set(item, parsed);
     return parsed.value;
   };

@@ -14,7 +14,6 @@ import {
   checkFunction,
   checkOptions,
   toBytes,
-  toJson,
   UPDATE_OPTION_RULES,
 } from './arguments.ts';
 import { TransactionAttempt } from './attempt.ts';
@@ -22,6 +21,7 @@ import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { type CallScope, markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { DecodedValues } from './decoded-values.ts';
+import { toJson } from './json.ts';
 import type { KeyQueue, Place } from './key-queue.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
 import type { Change } from './queued-call.ts';
@@ -82,7 +82,7 @@ export class Transactions {
     return this.#enqueueUpdate(key, options, scope, (stored) => {
       const decoded = new DecodedValues();
       const result = checkChangeResult(change(decoded.json(key, stored)));
-      return { result, value: result === null ? null : decoded.checkUpdate(toJson(key, result)) };
+      return { result, value: result === null ? null : decoded.checkWrite(toBytes(toJson(key, result))) };
     });
   }
 

@@ -15,7 +15,7 @@ import type { LockOptions } from '../../src/coordination/lock.ts';
 import type { WaitOptions } from '../../src/coordination/main.ts';
 import * as library from '../../src/library/main.ts';
 import type { ClusterOptions, NodeOptions } from '../../src/library/types.ts';
-import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 
 /**
@@ -93,7 +93,7 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
   set: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, SET] },
   setJson: {
     right: ['a', {}, {}],
-    wrong: [KEYS, [undefined, work, 5n, { n: 5n }, Symbol('a'), Promise.resolve(1), new Map([[1, 2]])], SET],
+    wrong: [KEYS, [undefined, work, Symbol('a'), Promise.resolve(1), new Map([[1, 2]])], SET],
   },
   add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, [...WRITE, { keepTtl: true }]] },
   cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, {}, ...UNIQUES], SET] },
@@ -119,7 +119,7 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
     wrong: [[undefined, null, 5, {}], options<TransactionOptions>({ signal: [null, 5, {}] })],
   },
   update: { right: ['a', () => 'x', {}], wrong: [KEYS, [undefined, null, 5, {}, () => 5, () => undefined], UPDATE] },
-  updateJson: { right: ['a', () => 1, {}], wrong: [KEYS, [...FUNCTIONS, () => 5n, () => undefined], UPDATE] },
+  updateJson: { right: ['a', () => 1, {}], wrong: [KEYS, [...FUNCTIONS, () => Symbol(), () => undefined], UPDATE] },
   watch: {
     right: [work, signal],
     wrong: [
@@ -247,18 +247,6 @@ describe('invalid arguments', () => {
     await expect(client.set('a', 'x', 60 as never)).rejects.toThrow(
       'options must be an object such as { ttlSeconds: … }, not 60',
     );
-  });
-});
-
-it('names the key and the conversion if a value for JSON has a bigint', async () => {
-  const store = await newLibraryClient();
-  const saving = store.transact(async (transaction) =>
-    transaction.setJson('order:1', { n: await transaction.incr('n') }),
-  );
-  await expect(saving).rejects.toMatchObject({
-    code: 'REQUEST_INVALID',
-    message: expect.stringContaining('"order:1"'),
-    remedy: expect.stringContaining('Number('),
   });
 });
 

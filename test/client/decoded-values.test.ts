@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { RaftkvClient, TransactionContext } from '../../src/client/api.ts';
+import type { RaftkvClient } from '../../src/client/api.ts';
 import { SEED } from '../support/seed.ts';
 import { newStore } from './support.ts';
 
@@ -13,17 +13,17 @@ const refusalOf = (key: string) => ({
   code: 'REQUEST_REFUSED',
   reason: 'LOSSY_VALUE',
   message: expect.stringContaining(`the value of "${key}"`),
-  remedy: expect.stringContaining('To replace the value'),
+  remedy: expect.stringMatching(/as text|Read the bytes/),
 });
 const pay = (order: object | null) => ({ ...order, paid: true });
 
-describe('a JSON number that a double cannot hold', () => {
-  const ORDER = '{"id":1234567890123456789,"paid":false}';
+describe('a JSON fraction that a double cannot hold', () => {
+  const ORDER = '{"id":1.234567890123456789,"paid":false}';
 
   it.each([
-    '1234567890123456789',
-    '-9007199254740993',
-    '9223372036854775808',
+    '-0.000123456789012345678',
+    '1234567890123456789.0',
+    `0.${'0'.repeat(400)}1`,
     '12345678.123456789012',
     '1.234567890123456789E+5',
     '1e400',
@@ -40,31 +40,26 @@ describe('a JSON number that a double cannot hold', () => {
   it('is not rounded wherever it stands, and whatever else changes', async () => {
     for (const [position, changed] of [0, 1, 2].flatMap((i) => [0, 1, 2, 3].map((j) => [i, j] as const))) {
       if (position === changed) continue;
-      await store.set('order', `[${[0, 1, 2].map((i) => (i === position ? '9007199254740993' : '0.5'))}]`);
+      await store.set('order', `[${[0, 1, 2].map((i) => (i === position ? '0.100000000000000001' : '0.5'))}]`);
       const update = store.updateJson<number[]>('order', (numbers) => Object.assign(numbers ?? [], { [changed]: 7 }));
       await expect(update).rejects.toMatchObject(refusalOf('order'));
     }
   });
 
   it('is not rounded if a string has the same digits', async () => {
-    await store.set('order', '{"id":9007199254740993,"id_str":"9007199254740993"}');
+    await store.set('order', '{"id":0.100000000000000001,"id_str":"0.100000000000000001"}');
     await expect(store.updateJson('order', pay)).rejects.toMatchObject(refusalOf('order'));
   });
 
   it('is not rounded if it is the whole value', async () => {
-    await store.set('id', ' 18446744073709551615');
+    await store.set('id', ' 1844674407370955161.5');
     await expect(store.updateJson<number>('id', (id) => Number(id) - 1)).rejects.toMatchObject(refusalOf('id'));
   });
 
-  it('is not copied to another key in any form, and nothing else is written', async () => {
+  it('is not copied to another key, and nothing else is written', async () => {
     await store.set('order', ORDER);
     for (const method of ['set', 'add'] as const) {
-      for (const encode of [
-        JSON.stringify,
-        ({ id }: { id: number }) => Buffer.from(`order:${id}`),
-        ({ id }: { id: number }) => `${BigInt(id)}`,
-        ({ id }: { id: number }) => `2027.${id}.pdf`,
-      ]) {
+      for (const encode of [JSON.stringify, ({ id }: { id: number }) => Buffer.from(`${id}`)]) {
         const copying = store.transact(async (transaction) => {
           transaction.set('other', 'x');
           await transaction[method]('copy', encode((await transaction.getJson('order')) as { id: number }));
@@ -75,36 +70,12 @@ describe('a JSON number that a double cannot hold', () => {
     expect(await store.getMany(['copy', 'other'])).toEqual(new Map());
   });
 
-  it.each<[string, (transaction: TransactionContext, key: string) => unknown]>([
-    ['set', ({ set }, key) => set(key, 'x')],
-    ['set with the stored text', ({ set }, key) => set(key, ORDER)],
-    ['add', ({ add }, key) => add(key, 'x')],
-    ['incr', ({ incr }, key) => incr(key)],
-    ['sum', ({ sum }, key) => sum(key, 1)],
-    ['delete', (transaction, key) => transaction.delete(key)],
-  ])('does not select the item of another id for %s', async (_, write) => {
-    await Promise.all([store.set('order', ORDER), store.set('id:1234567890123456800', '7')]);
-    const writing = store.transact(async (transaction) =>
-      write(transaction, `id:${(await transaction.getJson<{ id: number }>('order'))?.id}`),
-    );
-    await expect(writing).rejects.toMatchObject(refusalOf('order'));
-    expect(await store.get('id:1234567890123456800')).toBe('7');
-  });
-
-  it('is not rounded in a value whose key has the stored digits', async () => {
-    await store.set('id:1234567890123456789', ORDER);
-    const paying = store.transact(async ({ getJson, setJson }) =>
-      setJson('id:1234567890123456789', pay(await getJson('id:1234567890123456789'))),
-    );
-    await expect(paying).rejects.toMatchObject(refusalOf('id:1234567890123456789'));
-  });
-
   it('can be edited as text beside the number that it would be rounded to', async () => {
-    await store.set('pair', '[9007199254740993,9007199254740992]');
+    await store.set('pair', '[0.100000000000000001,0.1]');
     await store.transact(
       async ({ get, getJson, set }) => (await getJson('pair')) && set('pair', `${await get('pair')} `),
     );
-    expect(await store.get('pair')).toBe('[9007199254740993,9007199254740992] ');
+    expect(await store.get('pair')).toBe('[0.100000000000000001,0.1] ');
   });
 
   it('can be read, replaced, dropped, edited as text and deleted', async () => {
@@ -121,7 +92,7 @@ describe('a JSON number that a double cannot hold', () => {
     expect(Object.fromEntries(await store.getMany(['a', 'b', 'c', 'd', 'e', 'paid', 'copy']))).toEqual({
       a: '{"id":"1","total":1234}',
       b: '{"paid":true}',
-      c: '{"id":1234567890123456789,"paid":true}',
+      c: '{"id":1.234567890123456789,"paid":true}',
       paid: 'false',
       copy: ORDER,
     });
@@ -158,10 +129,12 @@ describe('a JSON number that a double holds', () => {
     '1E+100',
     '0.10000000000000001',
     '19.989999999999998',
+    '529.6799999999999',
+    '67.872879028320312',
+    '0.00012345678901234567',
     '1.2345678901234568e+18',
     '0e999',
     '0.00000000000000000012',
-    '1000000000000000000000000',
     '9007199254740992',
     '"1234567890123456789","1234567890123456800"',
     '"\\"[0.100000000000000001]",0.1',

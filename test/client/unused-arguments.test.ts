@@ -46,7 +46,7 @@ describe('one argument too many is refused', () => {
         connect: (_: unknown, ...rest: unknown[]) => call(library.connect, 'raftkv://127.0.0.1:1', ...rest),
       },
       {
-        1: 'keyPart startNode startCluster',
+        1: 'keyPart parseJson stringifyJson startNode startCluster',
         2: 'connect counter',
         3: 'currentLeader',
         4: 'lock tryLock lead hold',
@@ -195,7 +195,7 @@ describe('a condition', () => {
 });
 
 it('gives advice that fits the mistake', async () => {
-  await expect(call(store.add, 'a', { x: 1 })).rejects.toThrow('JSON.stringify');
+  await expect(call(store.add, 'a', { x: 1 })).rejects.toThrow('stringifyJson');
   await expect(call(store.set, 'a', 'x', { ttl: 60 })).rejects.toThrow('ttlSeconds');
   for (const update of [store.update, store.updateJson]) {
     await expect(call(update, 'a', async () => 'x')).rejects.toThrow('returned a promise');

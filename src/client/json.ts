@@ -1,0 +1,115 @@
+/**
+ * JSON whose integers are exact. `JSON.parse` and `JSON.stringify` do all the work unless a value has an integer that
+ * they would round or reject, so every other value reads and writes exactly as it does with them.
+ */
+import { randomUUID } from 'node:crypto';
+import { isPromise } from 'node:util/types';
+import { createScanner } from 'jsonc-parser';
+import { previewValue, RaftkvError } from '../base/errors.ts';
+import { failureError } from './nodes/outcomes.ts';
+import { checkUnused } from './unused-arguments.ts';
+
+type Parsed = ReturnType<typeof JSON.parse>;
+
+/** Shorter integers always survive as doubles. */
+const LONG_INTEGER = /^-?\d{16,}$/;
+
+/**
+ * Like `JSON.parse`, but an integer becomes a `bigint` if a number would change its digits, as in `getJson`.
+ * @throws SyntaxError
+ */
+export function parseJson<Value = Parsed>(text: string): Value {
+  checkUnused('parseJson', 1, arguments);
+  const parsed = JSON.parse(text);
+  return hasUnsafeNumber(parsed) ? parseWithBigints(text) : parsed;
+}
+
+/**
+ * Like `JSON.stringify`, but writes a `bigint` as a number, as `setJson` does.
+ * @throws TypeError for a circular value
+ */
+export function stringifyJson(value: unknown): string {
+  checkUnused('stringifyJson', 1, arguments);
+  try {
+    return JSON.stringify(value);
+  } catch {
+    // Only `JSON.rawJSON` could write the digits directly, and Node.js 20 lacks it. No text can contain a new UUID.
+    const mark = randomUUID();
+    const marked = JSON.stringify(value, (_, each) => (typeof each === 'bigint' ? `${mark}${each}${mark}` : each));
+    return marked.replaceAll(`"${mark}`, '').replaceAll(`${mark}"`, '');
+  }
+}
+
+/** Searching the text instead would cost as much as parsing it. A stack, because JSON may nest deeper than calls can. */
+function hasUnsafeNumber(parsed: Parsed): boolean {
+  const containers: Parsed[] = [[parsed]];
+  for (let container = containers.pop(); container !== undefined; container = containers.pop()) {
+    for (const value of Array.isArray(container) ? container : Object.values(container)) {
+      if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return true;
+      if (typeof value === 'object' && value !== null) containers.push(value);
+    }
+  }
+  return false;
+}
+
+function parseWithBigints(text: string): Parsed {
+  const mark = randomUUID();
+  let marked = '';
+  let copiedLength = 0;
+  for (const { token, offset } of tokensOf(text)) {
+    if (!LONG_INTEGER.test(token) || JSON.stringify(Number(token)) === token) continue;
+    marked += `${text.slice(copiedLength, offset)}"${mark}${token}"`;
+    copiedLength = offset + token.length;
+  }
+  const root = [JSON.parse(marked + text.slice(copiedLength))];
+  // A reviver would be recursive.
+  const containers: Parsed[] = [root];
+  for (const container of containers) {
+    for (const [key, value] of Object.entries(container)) {
+      if (typeof value === 'string' && value.startsWith(mark)) container[key] = BigInt(value.slice(mark.length));
+      else if (typeof value === 'object' && value !== null) containers.push(value);
+    }
+  }
+  return root[0];
+}
+
+/** Yields each number, string, word and punctuation mark as it is spelled. The text need not be valid JSON. */
+export function* tokensOf(text: string): Generator<{ readonly token: string; readonly offset: number }> {
+  const scanner = createScanner(text, true);
+  while (scanner.getPosition() < text.length) {
+    scanner.scan();
+    const offset = scanner.getTokenOffset();
+    yield { token: text.slice(offset, scanner.getPosition()), offset };
+  }
+}
+
+/** Parses an item's value. Returns null for a missing one. @throws RaftkvError REQUEST_REFUSED */
+export function fromJson(key: string, value: Buffer | string | null | undefined): Parsed {
+  const text = value?.toString() ?? 'null';
+  try {
+    return parseJson(text);
+  } catch {
+    throw failureError('REQUEST_REFUSED', {
+      message: `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
+      reason: 'INVALID_JSON',
+    });
+  }
+}
+
+/** Returns an item's value. @throws RaftkvError REQUEST_INVALID, also if the content would be lost entirely */
+export function toJson(key: string, value: unknown): string {
+  const type = Object(value).constructor?.name ?? 'Object';
+  let reason = `its type is ${value === undefined ? 'undefined' : type}`;
+  try {
+    const text = stringifyJson(value);
+    // A Map, or a promise that was not awaited, serializes to `{}`.
+    if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
+  } catch (error) {
+    reason = error instanceof Error ? error.message : String(error);
+  }
+  throw new RaftkvError(
+    'REQUEST_INVALID',
+    `the value of ${previewValue(key)} can't be stored as JSON: ${reason}`,
+    isPromise(value) ? 'Await it first.' : 'Pass a plain object, an array, text, a number, a boolean or null.',
+  );
+}

@@ -1,0 +1,14 @@
+import { parseJson, type RaftkvClient, stringifyJson } from 'raftkv';
+
+/** Uses what this release added to the package: it must compile with every later one. It is never run. */
+export async function markPaid(store: RaftkvClient, key: string): Promise<boolean> {
+  const item = await store.getItem(key);
+  if (item === null) return false;
+  const order = parseJson<{ id: number | bigint }>(item.value.toString());
+  return store.cas(key, stringifyJson({ ...order, paid: true }), item.unique);
+}
+
+export const serializer: { parse: typeof parseJson; stringify: typeof stringifyJson } = {
+  parse: (text) => parseJson(text.trim()),
+  stringify: () => 'null',
+};
