@@ -7,10 +7,13 @@ import { previewValue } from '../base/errors.ts';
 import { fromJson, tokensOf } from './json.ts';
 import { failureError } from './nodes/outcomes.ts';
 
-/** Finds more than 17 significant digits, or a number that may be out of range. It spares most texts the scanner. */
-const SUSPECT_NUMBER = /[:,[]\s*-?(?:[0.]*[1-9](?:\.?\d){17}|[\d.]+[eE][+-]?\d{3}|0\.0{200})/;
 /** C's `%.17g` writes every double with this many digits, although most need fewer. */
 const DOUBLE_DIGITS_MAX = 17;
+/** Finds a number with more digits, or with very many zeros. Repeated, because V8 is slow at `\d{17}`. */
+const LONG_NUMBER = new RegExp(
+  `[:,[][\\s-]*(?:[1-9]${'[\\d.]'.repeat(18)}|(?:0\\.0*)?[1-9]${'\\d'.repeat(17)}|0\\.0{200})`,
+);
+const LARGE_EXPONENT = /[eE][+-]?\d\d\d+\s*[,\]}]/;
 
 /** The values that one run of an application's function has received. */
 export class DecodedValues {
@@ -38,8 +41,8 @@ export class DecodedValues {
   /** @throws RaftkvError REQUEST_REFUSED if the value has what decoding has put in place of stored data */
   checkWrite(value: Uint8Array): Uint8Array {
     for (const { key, text } of this.#unsearched.splice(0)) {
-      // The bracket also finds a value that is only a number.
-      if (!SUSPECT_NUMBER.test(`[${text}`)) continue;
+      // The searches spare most texts the slow scanner. The brackets let them find a value that is only a number.
+      if (![LONG_NUMBER, LARGE_EXPONENT].some((pattern) => pattern.test(`[${text}]`))) continue;
       for (const { token } of tokensOf(text)) if (isRoundedFraction(token)) this.#rounded.push({ key, stored: token });
     }
     // Bytes that are not UTF-8 were not made from decoded text.

@@ -13,6 +13,11 @@ type Parsed = ReturnType<typeof JSON.parse>;
 
 /** Shorter integers always survive as doubles. */
 const LONG_INTEGER = /^-?\d{16,}$/;
+// These two searches cost a fraction of parsing, because V8 is several times faster at `\d\d\d` than at `\d{3}`.
+/** Skips quickly through most texts, but also finds a long fraction. */
+const SIXTEEN_DIGITS = new RegExp('\\d'.repeat(16));
+/** Finds an integer from 9 × 10^15, just below the first unsafe one, in an array or object. */
+const UNSAFE_INTEGER = new RegExp(`[-:,[ \\t\\r\\n]${SIXTEEN_DIGITS.source}(?:\\d|(?<=9\\d{15}))`);
 
 /**
  * Like `JSON.parse`, but an integer becomes a `bigint` if a number would change its digits, as in `getJson`.
@@ -20,8 +25,10 @@ const LONG_INTEGER = /^-?\d{16,}$/;
  */
 export function parseJson<Value = Parsed>(text: string): Value {
   checkUnused('parseJson', 1, arguments);
+  // Also rejects an invalid text that the marks would make valid, as in a property name without quotes.
   const parsed = JSON.parse(text);
-  return hasUnsafeNumber(parsed) ? parseWithBigints(text) : parsed;
+  if (!SIXTEEN_DIGITS.test(text)) return parsed;
+  return typeof parsed === 'number' || UNSAFE_INTEGER.test(text) ? parseWithBigints(text) : parsed;
 }
 
 /**
@@ -40,18 +47,6 @@ export function stringifyJson(value: unknown): string {
   }
 }
 
-/** Searching the text instead would cost as much as parsing it. A stack, because JSON may nest deeper than calls can. */
-function hasUnsafeNumber(parsed: Parsed): boolean {
-  const containers: Parsed[] = [[parsed]];
-  for (let container = containers.pop(); container !== undefined; container = containers.pop()) {
-    for (const value of Array.isArray(container) ? container : Object.values(container)) {
-      if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return true;
-      if (typeof value === 'object' && value !== null) containers.push(value);
-    }
-  }
-  return false;
-}
-
 function parseWithBigints(text: string): Parsed {
   const mark = randomUUID();
   let marked = '';
@@ -62,7 +57,7 @@ function parseWithBigints(text: string): Parsed {
     copiedLength = offset + token.length;
   }
   const root = [JSON.parse(marked + text.slice(copiedLength))];
-  // A reviver would be recursive.
+  // A reviver would be recursive, and JSON may nest deeper than calls can.
   const containers: Parsed[] = [root];
   for (const container of containers) {
     for (const [key, value] of Object.entries(container)) {
