@@ -247,3 +247,12 @@ it('finishes the running job when it stops, and leaves no lock behind', async ()
   expect(await countKeys(store, 'job-workers:stop:')).toBe(0);
   expect(worker.onError).not.toHaveBeenCalled();
 });
+
+it("passes a job's 64-bit id to its handler", async () => {
+  const data = { id: 1234567890123456789n };
+  const handler = vi.fn();
+  await add('large-ids', data);
+  startWorker('large-ids', {}, handler);
+  await untilDrained('large-ids');
+  expect(handler.mock.calls).toMatchObject([[{}, { data }]]);
+});

@@ -386,6 +386,12 @@ describe('the recipe', () => {
     expect(cache.get('near:a')).toBe('new');
   });
 
+  it('for a cache keeps a 64-bit id', async () => {
+    const row = { id: 1234567890123456789n };
+    expect(await recipes.readCached(store, 'large-id', async () => row)).toEqual(row);
+    expect(await recipes.readCached(store, 'large-id', async () => null)).toEqual(row);
+  });
+
   it('for a cache returns a missing row without caching it', async () => {
     expect(await recipes.readCached(store, 'missing-row', async () => undefined)).toBeUndefined();
     expect(await recipes.readCached(store, 'missing-row', async () => 'inserted')).toBe('inserted');
