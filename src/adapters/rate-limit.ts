@@ -62,17 +62,14 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
   const items = openKeyspace(client, options.prefix);
   let windowTtl = ttlOptions(DEFAULT_WINDOW_MS);
   let givenWindowMs: number | undefined;
-  /** Unbounded unless the store serves a limiter. Code that only counts may extend a counter to block its visitor. */
-  let counterMsMax = Number.POSITIVE_INFINITY;
   /** By key, oldest first. */
   const windows = new Map<string, Window>();
 
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
-  /** Returns the reset time. A counter without a TTL, or from a longer window, would block its visitor for too long. */
+  /** Returns the reset time. A counter that someone has set without a TTL would otherwise block its visitor forever. */
   const ensureWindow = async (key: string, item: Item | null) => {
     const { ttlSeconds } = windowTtl;
-    if (item === null || ttlSeconds === undefined) return resetTimeOf(item);
-    if (item.ttlSeconds !== null && item.ttlSeconds * 1000 <= counterMsMax) return resetTimeOf(item);
+    if (item?.ttlSeconds !== null || ttlSeconds === undefined) return resetTimeOf(item);
     await client.touch(key, ttlSeconds);
     return resetTimeOf({ ...item, ttlSeconds });
   };
@@ -107,15 +104,12 @@ export function rateLimitStore(client: Client, options: RateLimitStoreOptions = 
     // express-rate-limit compares prefixes to detect a request that is counted twice.
     prefix: items.fullPrefix,
     localKeys: false,
-    init(policy) {
-      const { windowMs } = policy;
+    init({ windowMs }) {
       const earlierMs = givenWindowMs ?? windowMs;
       // express-rate-limit only logs the error below. With the longer window, neither limiter lets too much through.
       if (windowMs >= earlierMs) {
         givenWindowMs = windowMs;
         windowTtl = ttlOptions(windowMs);
-        // One second for rounding the window, and one for the difference between the nodes' clocks.
-        if ('limit' in policy) counterMsMax = windowMs + 2 * TTL_ROUNDING_MS;
       }
       if (windowMs === earlierMs) return;
       const message = `one store cannot count windows of both ${earlierMs} ms and ${windowMs} ms`;

@@ -164,7 +164,7 @@ it('does not let express-rate-limit mistake two limiters for a double count', as
   expect(logged).not.toHaveBeenCalled();
 });
 
-it('ends the running windows sooner once a limiter has a shorter window', async () => {
+it('keeps the length of a running window that a limiter with a shorter one counts in', async () => {
   freezeWallClock();
   const client = await newLibraryClient();
   const hitWith = (windowMs: number) => {
@@ -173,13 +173,14 @@ it('ends the running windows sooner once a limiter has a shorter window', async 
     return store.increment('ada');
   };
   await hitWith(86_400_000);
-  expect(await hitWith(2_000)).toEqual({ totalHits: 2, resetTime: new Date(Date.now() + 2_000) });
-  expect(await hitWith(86_400_000)).toEqual({ totalHits: 3, resetTime: new Date(Date.now() + 2_000) });
+  expect(await hitWith(2_000)).toEqual({ totalHits: 2, resetTime: new Date(Date.now() + 86_400_000) });
+  expect(await hitWith(86_400_000)).toEqual({ totalHits: 3, resetTime: new Date(Date.now() + 86_400_000) });
 });
 
-it('keeps a block that code without a limiter has set by extending a counter', async () => {
+it('keeps a block that was set by extending a counter', async () => {
   freezeWallClock();
   const { client, store } = await newStore(2_000);
+  rateLimit({ windowMs: 2_000, limit: 5, store });
   await client.set('login:ada', '11', { ttlSeconds: 3600 });
   expect(await store.increment('ada')).toEqual({ totalHits: 12, resetTime: new Date(Date.now() + 3_600_000) });
 });
