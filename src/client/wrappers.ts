@@ -8,7 +8,6 @@
  */
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
-import { PAGE_ITEMS_MAX } from './listing.ts';
 import type { Failure } from './nodes/outcomes.ts';
 import type { TurnRequest } from './nodes/shared-connection.ts';
 
@@ -27,6 +26,8 @@ const NEW_ITEM = Symbol.for('raftkv.NewItem');
  * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
  */
 const TURN = Symbol.for('raftkv.Turn.2');
+/** A wrapper's `list` returns that many values at once, whatever their size: 32 MiB if each has a mebibyte. */
+const WRAPPER_PAGE_ITEMS = 32;
 
 /** Takes the place of such a `cas` once it has reached the client. */
 type RenewalMark = (touch: (holder: Holder | undefined) => Promise<boolean>) => Promise<boolean>;
@@ -167,7 +168,7 @@ export function clientPrefixOf(client: Client): string {
 
 export async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
   if (isOriginal(client)) return yield* client.entries(keyPrefix);
-  const limit = PAGE_ITEMS_MAX;
+  const limit = WRAPPER_PAGE_ITEMS;
   for (let page = await client.list(keyPrefix, { limit }); page.size > 0; ) {
     yield* page;
     page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '', limit });

@@ -253,3 +253,21 @@ it('clears without transferring the values', async () => {
   expect(bytes).toBeLessThan(value.length);
   expect(await client.list('')).toEqual(new Map());
 });
+
+it('clears through a wrapped client without holding more than 32 values of one listing', async () => {
+  const client = await newLibraryClient();
+  const pageSizes: number[] = [];
+  const list: typeof client.list = async (...args) => {
+    const page = await client.list(...args);
+    pageSizes.push(page.size);
+    return page;
+  };
+  const open = (namespace: string) =>
+    new Keyv({ store: keyvStore({ ...client, list }), namespace, throwOnErrors: true });
+  const [users, carts] = [open('users'), open('users:carts')];
+  await Promise.all(Array.from({ length: 100 }, (_, id) => users.set(`${id}`, 'Ada')));
+  await carts.set('1', 'tea');
+  await users.clear();
+  expect([...(await client.list('')).keys()]).toEqual(['keyv:users:carts:1']);
+  expect(Math.max(...pageSizes)).toBeLessThanOrEqual(32);
+});
