@@ -7,6 +7,9 @@
  *
  * A save never recreates a missing session, because a logout may have removed it. To outlast a slow request, a session
  * that is near its end is therefore also renewed while the request is open.
+ *
+ * Fastify's sessions end at their stored date instead. The store cannot tell whether their request will save them, so
+ * the TTL that it adds for a slow request must not extend the login.
  */
 import { isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
@@ -69,7 +72,7 @@ const DAY_SECONDS = 24 * 3600;
 const RENEWAL_DELAY_MS_MAX = 1_000;
 const DELETION: Write = { value: null, options: {} };
 
-/** `endMs` is when the session ends, unless it is renewed. */
+/** `endMs` is until when a request can save the session, unless it is renewed. */
 type DatedRead = SessionRead & { endMs: number };
 
 /** A request's session object as it was loaded or last saved. */
@@ -97,7 +100,14 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     return data;
   };
   const parse = async (item: Stored): Promise<SessionData> => serializer.parse(item.value.toString());
-  const load = async (item: Item) => (expiresWithCookie ? refreshCookieExpiry(await parse(item), item) : parse(item));
+  /** The time left of a session that ends at its stored date, whatever its TTL. Null for any other session. */
+  const fixedMsLeft = (stored: SessionData) => (expiresWithCookie && isFastify(stored) ? cookieMsLeft(stored) : null);
+  /** Includes a session past its stored date that a slow request may still save, or "log out everywhere" would miss it. */
+  const load = async (item: Item) => {
+    const data = await parse(item);
+    if (fixedMsLeft(data) !== null) return itemEndMsOf(data, item) > Date.now() ? data : null;
+    return expiresWithCookie ? refreshCookieExpiry(data, item) : data;
+  };
   const lifetimeMs = (data: SessionData): number => {
     if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
     const seconds: unknown = ttl(data);
@@ -118,10 +128,15 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     };
     return queue.save(id, change, known);
   };
-  /** When the session in `item` ends, unless it is renewed. */
-  const endMsOf = (stored: SessionData, item: Item): number => {
+  /** Until when a request can save the session in `item`, unless it is renewed. */
+  const itemEndMsOf = (stored: SessionData, item: Item): number => {
     const msLeft = expiresWithCookie ? renewedCookieMsLeft(stored, item) : null;
     return Date.now() + (msLeft ?? (item.ttlSeconds ?? Number.POSITIVE_INFINITY) * 1000);
+  };
+  /** Until when a new request finds the session in `item`, unless it is renewed. */
+  const endMsOf = (stored: SessionData, item: Item): number => {
+    const msLeft = fixedMsLeft(stored);
+    return msLeft === null ? itemEndMsOf(stored, item) : Date.now() + msLeft;
   };
   /** Whether `touchAfter` skips a renewal that would let a session last for `ms` from now, instead of until `endMs`. */
   const isRecent = (endMs: number, ms: number): boolean => {
@@ -198,7 +213,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
     if (!isCurrent && !(ms > 0 && hasWholeLifetime(data))) return false;
     if (isChanged) return saveCookie(id, data, item);
     if (!isExtension || !isSameMaxAge(given, current)) return false;
-    return items.renew(id, item, renewal);
+    if (fixedMsLeft(stored) === null) return items.renew(id, item, renewal);
+    return items.replace(id, item, serializer.stringify({ ...stored, cookie }), ttlOptions(ms));
   }
 
   /** What a request last knew of the stored session. Undefined for plain data, a new session, or a copy. */
@@ -229,9 +245,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const read = await queue.afterSaves(id, () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
       if (!data || !read.item) return null;
-      const dated = Object.assign(read, { endMs: endMsOf(data, read.item) });
+      if ((fixedMsLeft(data) ?? Number.POSITIVE_INFINITY) <= 0) return null;
+      const dated = Object.assign(read, { endMs: itemEndMsOf(data, read.item) });
       // Fastify makes no other call at the start of a request.
-      if (generationOf(data) !== undefined) {
+      if (isFastify(data)) {
         await renewForFastify(data, dated).catch(() => {});
         markFastifyEnd(data, dated.endMs);
       }
@@ -273,7 +290,8 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const isLoaded = read?.id === id && read.item !== null;
       const isChanged = cookie && !isSameCookie(cookieSettingsOf(data), cookie);
       // Most page views end here, without parsing the item again.
-      if (touchAfter > 0 && isLoaded && !isChanged && isRecent(read.endMs, lifetimeMs(data))) return;
+      if (touchAfter > 0 && isLoaded && !isChanged && !isFastify(data) && isRecent(read.endMs, lifetimeMs(data)))
+        return;
       if (isChanged && (await saveCookie(id, data, isLoaded ? read.item : null))) return;
       await queue.afterSaves(id, async () => {
         const known = isLoaded && itemAsOfNow(read);
@@ -307,6 +325,10 @@ function isFromLoad(data: SessionData): boolean {
 /** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */
 function generationOf(data: SessionData): unknown {
   return Reflect.get(data, '__fastifySessionMetadata')?.generation;
+}
+
+function isFastify(data: SessionData): boolean {
+  return generationOf(data) !== undefined;
 }
 
 /**
