@@ -88,6 +88,18 @@ describe.each([
     expect(pages).toEqual(['ada', 'grace', 'grace', '', 'nobody']);
   });
 
+  it('reads, changes and destroys as a session in the form that Fastify stores', async () => {
+    const [writer, reader] = openBoth(({ client, sessionStore }) => sessionStore(client));
+    const cookie = { originalMaxAge: HOUR_MS, expires: new Date(Date.now() + HOUR_MS) };
+    const dataOf = (user: string) => ({ cookie, user, __fastifySessionMetadata: { generation: 'first' } });
+    await writer.set('id', dataOf('ada'));
+    expect(await reader.get('id')).toMatchObject({ user: 'ada' });
+    await reader.compareAndSet('id', 'first', dataOf('grace'));
+    expect(await writer.get('id')).toMatchObject({ user: 'grace' });
+    await reader.destroy('id');
+    await expect(writer.compareAndSet('id', 'first', dataOf('alan'))).rejects.toMatchObject({ code: 'ENOENT' });
+  });
+
   it.each(['its own prefix', 'the prefix that the error names'])('counts on and resets, with %s', async (kind) => {
     const [writer, reader] = openBoth((application) => {
       const keptPrefix = application === applications.current ? `limit:%/${HOUR_MS}/5:` : undefined;
