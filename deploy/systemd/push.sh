@@ -55,12 +55,12 @@ interrupted=130
 # An open connection fails after three such intervals.
 silence_seconds=5
 
-# remote HOST [OPTION...] COMMAND: runs ssh. A ConnectTimeout in ~/.ssh/config takes precedence.
-# A host behind a proxy gets none, because it would also limit the time for typing the jump host's password.
+# remote HOST [OPTION...] COMMAND: runs ssh. The limits also apply while logging in, so a host gets none if
+# ~/.ssh/config gives it a ConnectTimeout, as for a second factor, or a proxy, which may prompt for a password.
 remote() {
-  limits="-o ServerAliveInterval=$silence_seconds"
+  limits=
   ssh -G "$1" </dev/null 2>/dev/null | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )' ||
-    limits="$limits -o ConnectTimeout=$silence_seconds"
+    limits="-o ServerAliveInterval=$silence_seconds -o ConnectTimeout=$silence_seconds"
   ssh $limits "$@"
 }
 

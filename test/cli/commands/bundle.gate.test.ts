@@ -260,17 +260,22 @@ describe.runIf(platformHas('file modes'))('push.sh', () => {
     });
   });
 
-  it.each([
-    ['connecttimeout none', '-o ServerAliveInterval=5 -o ConnectTimeout=5'],
-    ['connecttimeout 60', '-o ServerAliveInterval=5'],
-    ['proxyjump bastion', '-o ServerAliveInterval=5'],
-    ['proxycommand tunnel', '-o ServerAliveInterval=5'],
-  ])('limits the wait for a silent host in every connection, if ssh is set to %s', (settings, options) => {
+  /** Returns the time limits that each connection of a push gets. */
+  function limitsWith(settings: string): string[] {
     const fault = `echo "$*" >>../calls; case $command in *sudo*) exit 255 ;; esac`;
     push(`--package ${pathOf('bundle.json')} a`, fault, settings);
     const calls = read('../calls').trimEnd().split('\n');
-    expect(calls.map((call) => call.match(/-o (Server|Connect)\S+/g)?.join(' '))).toEqual(Array(4).fill(options));
+    return calls.map((call) => call.match(/-o (Server|Connect)\S+/g)?.join(' ') ?? '');
+  }
+
+  it('limits the wait for a silent host in every connection', () => {
+    expect(limitsWith('connecttimeout none')).toEqual(Array(4).fill('-o ServerAliveInterval=5 -o ConnectTimeout=5'));
   });
+
+  it.each(['connecttimeout 60', 'proxyjump bastion', 'proxycommand tunnel'])(
+    'sets no limit that would cut off a slow login, if ssh is set to %s',
+    (settings) => expect(limitsWith(settings)).toEqual(Array(4).fill('')),
+  );
 
   it('lists the hosts if one is mistyped', () => {
     mkdirSync(pathOf('machines/notes'));
