@@ -5,7 +5,12 @@ import { SnapshotLoader } from '../../kv/snapshot.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { Configuration } from '../../raft/state/types.ts';
-import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../storage/snapshots/reader.ts';
+import {
+  NotSnapshotError,
+  readSnapshotFile,
+  readSnapshotStream,
+  type SnapshotFileHead,
+} from '../../storage/snapshots/reader.ts';
 import { rethrowWithRemedy, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { standardInput } from '../terminal/standard-input.ts';
@@ -17,6 +22,7 @@ export const STANDARD_STREAM_ARGUMENT = '-';
 
 const DAMAGED_REMEDY =
   'If the file was copied or downloaded, transfer it again: it may be incomplete. Otherwise use another backup, and check the disk.';
+const rethrowDamage = rethrowWithRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY);
 
 export interface LoadedBackup {
   readonly head: SnapshotFileHead;
@@ -29,14 +35,30 @@ export interface LoadedBackup {
  * @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; UsageError
  */
 export async function readBackup(file: string): Promise<LoadedBackup> {
+  try {
+    return await loadBackup(file);
+  } catch (error) {
+    if (!(error instanceof RaftkvError && error.cause instanceof NotSnapshotError)) return rethrowDamage(error);
+    throw new RaftkvError(
+      'BACKUP_INVALID',
+      `${file === STANDARD_STREAM_ARGUMENT ? 'standard input' : printable(file)} is not a raftkv backup: it does not start with a backup's header`,
+      'If it is compressed or encrypted, unpack it first. Otherwise, pass a file written by `raftkv snapshot save`.',
+    );
+  }
+}
+
+/** Like `readBackup`, for a file that is known to be a backup, so that a missing header is damage. */
+export function readDownloadedBackup(file: string): Promise<LoadedBackup> {
+  return loadBackup(file).catch(rethrowDamage);
+}
+
+async function loadBackup(file: string): Promise<LoadedBackup> {
   const loader = new SnapshotLoader();
   const stream = openStream(file);
   const onChunk = (chunk: Buffer) => loader.push(chunk);
-  const reading =
-    stream === null
-      ? readWithProgress(file, (disk) => readSnapshotFile(disk, file, onChunk))
-      : readSnapshotStream(stream, stream === process.stdin ? 'on standard input' : file, onChunk);
-  const head = await reading.catch(rethrowWithRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY));
+  const head = await (stream === null
+    ? readWithProgress(file, (disk) => readSnapshotFile(disk, file, onChunk))
+    : readSnapshotStream(stream, stream === process.stdin ? 'on standard input' : file, onChunk));
   return { head, configuration: decodeConfiguration(head.configuration, 0), state: loader.finish() };
 }
 

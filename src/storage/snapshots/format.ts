@@ -121,6 +121,11 @@ export function readHeaderCrc(header: Buffer): number {
   return header.readUInt32LE(HEADER_CRC_OFFSET);
 }
 
+/** Whether the bytes start with the header's magic, or with as much of it as a truncated file has. */
+export function startsLikeSnapshot(bytes: Buffer): boolean {
+  return bytes.subarray(0, HEADER_MAGIC.length).equals(HEADER_MAGIC.subarray(0, bytes.length));
+}
+
 /** Returns null if the bytes are not a valid header. The caller must check the version. */
 export function readSnapshotHeader(bytes: Buffer): SnapshotHeader | null {
   if (bytes.length < SNAPSHOT_HEADER_BYTES || !bytes.subarray(0, 8).equals(HEADER_MAGIC)) return null;

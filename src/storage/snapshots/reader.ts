@@ -14,6 +14,7 @@ import {
   SNAPSHOT_TRAILER_BYTES,
   type SnapshotHeader,
   type SnapshotTrailer,
+  startsLikeSnapshot,
   verifyChunk,
 } from './format.ts';
 import type { SnapshotHead } from './types.ts';
@@ -35,11 +36,15 @@ export interface SnapshotFileHead extends SnapshotHead {
 /** Receives each chunk of a snapshot. The buffer is valid only until the callback returns or its promise resolves. */
 export type OnChunk = (chunk: Buffer) => void | Promise<void>;
 
-export function snapshotCorruptError(path: string, offset: number, problem: string): RaftkvError {
+/** The cause of SNAPSHOT_DAMAGED for a file of another kind. That is damage only where raftkv itself wrote the file. */
+export class NotSnapshotError extends Error {}
+
+export function snapshotCorruptError(path: string, offset: number, problem: string, cause?: Error): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
     `the snapshot file ${path} is corrupt at byte ${offset}: ${problem}`,
     'Check the disk. A member of a cluster gets a new snapshot from its leader; for a backup, use another copy.',
+    cause,
   );
 }
 
@@ -143,7 +148,10 @@ function buildFileHead(header: SnapshotHeader, configuration: Buffer, trailer: S
 
 function readHeader(bytes: Buffer, path: string): SnapshotHeader {
   const header = readSnapshotHeader(bytes);
-  if (header === null) throw snapshotCorruptError(path, 0, 'the header is corrupt');
+  if (header === null) {
+    const cause = startsLikeSnapshot(bytes) ? undefined : new NotSnapshotError('the magic is missing');
+    throw snapshotCorruptError(path, 0, 'the header is corrupt', cause);
+  }
   checkFormatVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
   if (header.configurationBytes > SNAPSHOT_CONFIGURATION_BYTES_MAX)
     throw snapshotCorruptError(path, 0, 'the length of the configuration is invalid');

@@ -23,7 +23,7 @@ import { discoverMembers, findUnlocated, selectNodes } from '../../admin/members
 import type { AdminAddress } from '../../admin/node-failure.ts';
 import { filterByClusterId, mainClusterId, type NodeReport } from '../../admin/node-status.ts';
 import { publishFile, requireNewFile, writeChunks } from '../../files/output-file.ts';
-import { readBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
+import { readDownloadedBackup, STANDARD_STREAM_ARGUMENT, staleNote } from '../../history/backup-file.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { HistoryOptions } from '../../history/open-history.ts';
 import { warnOfPendingFlush } from '../../history/replay-access.ts';
@@ -79,7 +79,7 @@ export async function snapshotSaveCommand(
 async function saveToFile(source: BackupSource, file: string): Promise<void> {
   const { node, head, state } = await publishFile(file, async (tempFile) => {
     const { node } = await downloadWithFailover(source, (chunks) => writeChunks(tempFile, chunks));
-    const backup = await readBackup(tempFile);
+    const backup = await readDownloadedBackup(tempFile);
     requireSameCluster(backup.head, node, source.access);
     return { node, ...backup };
   });

@@ -160,6 +160,14 @@ describe('raftkv snapshot save', () => {
     });
   });
 
+  it('reports corruption if a node sends something other than a backup', async () => {
+    backup.fill('x');
+    await nodes(whole);
+    await expect(snapshotSaveCommand(file(), { config, stale: false })).rejects.toMatchObject({
+      code: 'SNAPSHOT_DAMAGED',
+    });
+  });
+
   it('does not write a backup to a terminal', async () => {
     await nodes(whole);
     const { isTTY } = process.stdout;
