@@ -32,7 +32,12 @@ function jsonFile(path: string, content: () => object): GeneratedPage {
 /** `cluster.schema.json` comes first, because the reference of the settings is generated from it. */
 export const GENERATED_PAGES: readonly GeneratedPage[] = [
   jsonFile('cluster.schema.json', jsonSchema),
-  jsonFile('permissions.schema.json', () => jsonSchema(permissionsSchema, 'src/config/permissions-file.ts')),
+  jsonFile('permissions.schema.json', () => ({
+    ...jsonSchema(permissionsSchema, 'src/config/permissions-file.ts'),
+    // Keywords of VS Code's JSON language server, which otherwise marks comments and trailing commas as errors.
+    allowComments: true,
+    allowTrailingCommas: true,
+  })),
   { path: 'src/config/cluster-config.ts', render: renderConfigType },
   jsonFile('docs/openapi.json', buildOpenApiDocument),
   withSections('docs/reference/cli.md', cliSections),

@@ -1,4 +1,4 @@
-import { type JSONVisitor, printParseErrorCode, visit } from 'jsonc-parser';
+import { createScanner, type JSONVisitor, printParseErrorCode, visit } from 'jsonc-parser';
 import { RaftkvError } from '../base/errors.ts';
 
 /** Parses the JSON of settings, and finds the lines of its values and mistakes. Errors never quote the text. */
@@ -17,7 +17,7 @@ const SYNTAX_PROBLEMS: Readonly<Record<ReturnType<typeof printParseErrorCode>, s
   CloseBracketExpected: 'expected a comma or ]',
   EndOfFileExpected: 'expected the end of the file',
   InvalidCommentToken: 'comments are not allowed',
-  UnexpectedEndOfComment: 'comments are not allowed',
+  UnexpectedEndOfComment: 'expected */ at the end of the comment',
   UnexpectedEndOfString: 'expected a string that ends with a double quote on the same line',
   UnexpectedEndOfNumber: 'invalid number',
   InvalidUnicode: 'the string has an invalid \\u escape; write a backslash as \\\\',
@@ -28,8 +28,18 @@ const SYNTAX_PROBLEMS: Readonly<Record<ReturnType<typeof printParseErrorCode>, s
 
 type JsonPath = readonly (string | number)[];
 
+/** `jsonc` also allows comments and trailing commas. */
+type Dialect = 'json' | 'jsonc';
+
+const SYNTAX_REMEDIES: Readonly<Record<Dialect, string>> = {
+  json: 'JSON needs double quotes around names and strings, no comma after the last element, and no comments.',
+  jsonc: 'Put double quotes around names and strings, and commas between elements. Write comments with // or /* */.',
+};
+
 export interface ParsedJson {
   readonly value: unknown;
+  /** The text with spaces in place of its comments and trailing commas, so that every value keeps its line. */
+  readonly strictText: string;
   /** The names that appear more than once, of which `value` has only the last. */
   readonly duplicates: readonly JsonPath[];
   lineOf(path: JsonPath): number;
@@ -41,7 +51,13 @@ interface Location {
 }
 
 /** @throws RaftkvError CONFIG_INVALID with line and column, which `JSON.parse` doesn't reliably give */
-export function parseJson(text: string, name: string): ParsedJson {
+export function parseJson(text: string, name: string, dialect: Dialect = 'json'): ParsedJson {
+  const isStrict = dialect === 'json';
+  /** `line` and `column` start at 0. */
+  const syntaxError = (line: number, column: number, problem: string): RaftkvError => {
+    const message = `${name} is not valid JSON: line ${line + 1}, column ${column + 1}: ${problem}`;
+    return new RaftkvError('CONFIG_INVALID', message, SYNTAX_REMEDIES[dialect]);
+  };
   let root: Location = { line: 1 };
   const duplicates: JsonPath[] = [];
   /** The enclosing objects and arrays. */
@@ -58,8 +74,7 @@ export function parseJson(text: string, name: string): ParsedJson {
     return location;
   };
   const onBegin: JSONVisitor['onArrayBegin'] = (_offset, _length, line, column, pathOf) => {
-    if (open.length > NESTING_DEPTH_MAX)
-      throw syntaxError(name, line, column, `nested more than ${NESTING_DEPTH_MAX} deep`);
+    if (open.length > NESTING_DEPTH_MAX) throw syntaxError(line, column, `nested more than ${NESTING_DEPTH_MAX} deep`);
     open.push(addValue(line, pathOf()));
   };
   const visitor: JSONVisitor = {
@@ -69,20 +84,31 @@ export function parseJson(text: string, name: string): ParsedJson {
     onArrayEnd: () => open.pop(),
     onLiteralValue: (_value, _offset, _length, line, _column, pathOf) => addValue(line, pathOf()),
     onError: (code, _offset, _length, line, column) => {
-      throw syntaxError(name, line, column, SYNTAX_PROBLEMS[printParseErrorCode(code)]);
+      const found = printParseErrorCode(code);
+      const problem = isStrict && found === 'UnexpectedEndOfComment' ? 'InvalidCommentToken' : found;
+      throw syntaxError(line, column, SYNTAX_PROBLEMS[problem]);
     },
   };
-  visit(text, visitor, { disallowComments: true });
-  return { value: JSON.parse(text), duplicates, lineOf: (path) => lineWithin(root, path) };
+  visit(text, visitor, { disallowComments: isStrict, allowTrailingComma: !isStrict });
+  const strictText = isStrict ? text : toStrictJson(text);
+  return { value: JSON.parse(strictText), strictText, duplicates, lineOf: (path) => lineWithin(root, path) };
 }
 
-/** `line` and `column` start at 0. */
-function syntaxError(name: string, line: number, column: number, problem: string): RaftkvError {
-  return new RaftkvError(
-    'CONFIG_INVALID',
-    `${name} is not valid JSON: line ${line + 1}, column ${column + 1}: ${problem}`,
-    'JSON needs double quotes around names and strings, no comma after the last element, and no comments.',
-  );
+/** `text` must be valid. */
+function toStrictJson(text: string): string {
+  const scanner = createScanner(text);
+  const tokens: string[] = [];
+  /** The index of the latest token that is neither whitespace nor a comment. */
+  let previous = 0;
+  while (scanner.getPosition() < text.length) {
+    scanner.scan();
+    const token = text.slice(scanner.getTokenOffset(), scanner.getPosition());
+    const isComment = token.startsWith('/');
+    if ((token === '}' || token === ']') && tokens[previous] === ',') tokens[previous] = ' ';
+    if (!isComment && token.trim() !== '') previous = tokens.length;
+    tokens.push(isComment ? token.replace(/[^\r\n]/g, ' ') : token);
+  }
+  return tokens.join('');
 }
 
 /** A value that is missing is reported at the line of its parent. */

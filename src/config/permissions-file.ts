@@ -12,6 +12,9 @@ import { readTextFile } from './text-files.ts';
 /**
  * Reads and validates `permissionsFile`. permissions.schema.json is generated from the schema below, and shows its
  * field comments in editors.
+ *
+ * The file may have comments and trailing commas. An invalid file leaves the old grants in force, so the usual ways to
+ * delete or comment out a user must leave it valid.
  */
 
 /** The user whose grants apply to clients that have not logged in. */
@@ -101,6 +104,8 @@ interface PermissionsFile {
     readonly users: ReadonlyMap<string, UserEntry>;
     readonly quotas: ReadonlyMap<string, QuotaEntry>;
   };
+  /** The file without its comments and trailing commas. */
+  readonly strictText: string;
   readonly warnings: readonly string[];
 }
 
@@ -114,7 +119,7 @@ export function readPermissionsFile(
   { tls, limits }: Pick<Config, 'tls' | 'limits'>,
 ): PermissionsFile {
   const text = readText(path);
-  const { value: raw, lineOf, duplicates } = parseJson(text, `the permissionsFile ${path}`);
+  const { value: raw, strictText, lineOf, duplicates } = parseJson(text, `the permissionsFile ${path}`, 'jsonc');
   // `$schema` is only for editors.
   if (typeof raw === 'object' && raw !== null) Reflect.deleteProperty(raw, '$schema');
   if (countMisplacedValues(raw) > MISPLACED_VALUES_MAX) {
@@ -146,6 +151,7 @@ export function readPermissionsFile(
   ];
   return {
     permissions: { enforce, users, quotas },
+    strictText,
     warnings: warnings.map((warning) => printable(`permissionsFile: ${warning}`)),
   };
 }

@@ -26,6 +26,14 @@ export function decodeText(bytes: Buffer, options: DecodingOptions = {}): string
   return [...new LineDecoder(options).decode(bytes, true)].join('');
 }
 
+/** Encodes edited text in the encoding of the `original` bytes, with a byte order mark if they have one. */
+export function encodeLike(original: Buffer, text: string): Buffer {
+  const encoding = getBOMEncoding(original);
+  if (encoding === null) return Buffer.from(text);
+  const bytes = Buffer.from(`\uFEFF${text}`, encoding === 'utf-8' ? 'utf8' : 'utf16le');
+  return encoding === 'utf-16be' ? bytes.swap16() : bytes;
+}
+
 /**
  * Yields the text of each chunk.
  * @throws NotTextError after yielding the lines before the invalid one, however the input is split into chunks

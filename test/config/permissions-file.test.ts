@@ -39,7 +39,11 @@ describe('the permissions file', () => {
   });
 
   it.each([
-    ['"shop": { "read": ["a",] }', 'line 3, column 24: expected a value'],
+    ['"shop": { "read": ["a",,] }', 'line 3, column 24: expected a value'],
+    ['"shop": { "read": [,] }', 'line 3, column 20: expected a value'],
+    ['/* "shop": {}', 'expected */ at the end of the comment'],
+    ['# "shop": {}', 'line 3, column 1: unexpected text'],
+    ['/* one\ntwo */ "shop": { "wirte": [] }', 'line 4: users.shop.wirte: is unknown'],
     ['"shop": { "wirte": [] }', 'line 3: users.shop.wirte: is unknown; did you mean write?'],
     ['"shop": { "write": "shop:" }', 'line 3: users.shop.write: must be a list of key prefixes'],
     ['"shop": { "read": ["a,{",\n\n7] }', 'line 5: users.shop.read[1]: must be a key prefix'],
@@ -51,6 +55,21 @@ describe('the permissions file', () => {
     const reading = () => read(`{ "users": {\n${OPS},\n${entry}\n} }`);
     expect(reading).toThrow(message);
     expect(reading).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
+  });
+
+  it.each([
+    ['deleted', ''],
+    ['in a line comment', '// "shop": { "write": [""] }'],
+    ['in a block comment', '/* "shop": {\r\n"write": [""] }, */'],
+  ])('grants nothing to a last user that is %s', (_, entry) => {
+    const { permissions } = read(`{ "users": {\r\n${OPS},\r\n${entry}\r\n} }`, ['ops', 'shop']);
+    expect(permissions).toEqual(read(`{ "users": { ${OPS} } }`).permissions);
+  });
+
+  it('keeps a prefix that looks like a comment or a trailing comma', () => {
+    const prefixes = ['http://a', '/*', '*/', ',]', '",}'];
+    const { permissions } = read(`{ "users": { ${OPS}, "shop": { "read": ${JSON.stringify(prefixes)} } } }`);
+    expect(permissions.users.get('shop')?.read).toEqual(prefixes);
   });
 
   const many = (count: number, text: (i: number) => string) => Array.from({ length: count }, (_, i) => text(i)).join();

@@ -1,13 +1,14 @@
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod/mini';
 import { isSameHost, mayBeSameHost } from '../../base/addresses.ts';
 import { didYouMean } from '../../base/errors.ts';
 import { isComment, readAuthFile, readAuthFileLines } from '../../config/auth-file.ts';
-import { isRecord, parseJson } from '../../config/json.ts';
+import { removeProperty } from '../../config/json-edits.ts';
 import { validateConfigObject } from '../../config/load.ts';
 import { ANONYMOUS, readPermissionsFile } from '../../config/permissions-file.ts';
 import type { NodeConfig } from '../../config/schema.ts';
+import { encodeLike } from '../../config/text-decoding.ts';
 import { readTextFile } from '../../config/text-files.ts';
 import { issueMissing } from '../certificates/certificate-files.ts';
 import { replaceFiles, STAGED_SUFFIX } from '../files/durable-files.ts';
@@ -156,7 +157,7 @@ function saveNodes({ configFile, settings }: OperatorDirectory, nodes: readonly 
   return save(configFile, formatConfig({ ...settings, nodes: undefined }, nodes));
 }
 
-const save = (path: string, content: string) => replaceFiles([{ path, content, mode: PRIVATE_FILE_MODE }]);
+const save = (path: string, content: string | Buffer) => replaceFiles([{ path, content, mode: PRIVATE_FILE_MODE }]);
 
 async function addPassword(operator: OperatorDirectory, user: string): Promise<string> {
   if (isComment(user))
@@ -199,9 +200,8 @@ async function removeUser(operator: OperatorDirectory, user: string): Promise<st
 }
 
 function removePermissions(file: string, user: string): Promise<void> {
-  const { value } = parseJson(readTextFile(file), file);
-  if (isRecord(value) && isRecord(value['users'])) delete value['users'][user];
-  return save(file, jsonText(value));
+  const text = removeProperty(readTextFile(file), ['users', user]);
+  return save(file, encodeLike(readFileSync(file), text));
 }
 
 const isLoginOf = (user: string, line: string): boolean => line.startsWith(`${user}:`);

@@ -17,7 +17,7 @@ export const STAGED_SUFFIX = '.raftkv-tmp';
 
 export interface FileToWrite {
   readonly path: string;
-  readonly content: string;
+  readonly content: string | Buffer;
   /** For a new file. A replaced file keeps its mode and owner, because the node may run as a different user. */
   readonly mode?: number;
 }

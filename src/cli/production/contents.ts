@@ -40,7 +40,8 @@ export function machineBundles(operator: OperatorDirectory): FileTree {
   return Object.fromEntries(hosts.map((host) => [host, machineBundle(operator, host)]));
 }
 
-function machineBundle({ path, configFile, config, manifest, logins }: OperatorDirectory, host: string): FileTree {
+function machineBundle(operator: OperatorDirectory, host: string): FileTree {
+  const { path, configFile, config, manifest, logins, strictPermissionsText } = operator;
   const ids = config.nodes.filter((node) => node.host === host).map(({ id }) => id);
   const hasNode = ids.length > 0;
   const hasArchiver = host === manifest.archiver;
@@ -56,7 +57,8 @@ function machineBundle({ path, configFile, config, manifest, logins }: OperatorD
       'bundle-id': `${manifest.id}\n`,
       [CONFIG_FILE]: readTextFile(configFile),
       [USERS_FILE]: formatLogins(hasNode ? logins : logins.slice(0, 1)),
-      ...(hasNode && readFiles(path, [PERMISSIONS_FILE])),
+      // Strict JSON is valid for whichever release the machine runs, as in an upgrade or after a rollback.
+      ...(hasNode && { [PERMISSIONS_FILE]: strictPermissionsText }),
       [CERTS_DIRECTORY]: readFiles(join(path, CERTS_DIRECTORY), certificates),
     },
   };

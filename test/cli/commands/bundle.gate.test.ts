@@ -164,6 +164,48 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     expect(readdirSync(pathOf('clients')).sort()).toEqual(['app2', 'prometheus']);
   });
 
+  const COMMENTED_PERMISSIONS = [
+    '// Zoë reviews changes.',
+    '{',
+    '\t"users": {',
+    '\t\t"ops": { "admin": "full" }, // on call',
+    '\t\t/* "old": { "write": [""] }, */',
+    '\t\t"app": { "write": ["app:"] },',
+    '\t},',
+    '}',
+    '',
+  ].join('\r\n');
+
+  it.each([
+    ['UTF-8', (text: string) => Buffer.from(text)],
+    ['UTF-8 with a byte order mark', (text: string) => Buffer.from(`\uFEFF${text}`)],
+    ['UTF-16LE', (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le')],
+    ['UTF-16BE', (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
+  ])("changes only the removed user's line of a permissions file in %s", async (_, encode) => {
+    writeFileSync(pathOf('permissions.json'), encode(COMMENTED_PERMISSIONS));
+    expect((await bundle('--remove-user', 'app')).code).toBe(0);
+    expect(readFileSync(pathOf('permissions.json'))).toEqual(
+      encode(COMMENTED_PERMISSIONS.replace(/.*"app".*\r\n/, '')),
+    );
+  });
+
+  it('sends the permissions to the machines as strict JSON, with the same line numbers', async () => {
+    writeFileSync(pathOf('permissions.json'), COMMENTED_PERMISSIONS);
+    expect((await bundle()).code).toBe(0);
+    const sent = read('machines/a/etc/permissions.json');
+    expect(JSON.parse(sent)).toEqual({ users: { ops: { admin: 'full' }, app: { write: ['app:'] } } });
+    expect(sent.split('\n')[5]).toContain('"app"');
+    expect(read('permissions.json')).toBe(COMMENTED_PERMISSIONS);
+  });
+
+  it.each([
+    ['a comment', (text: string) => `// shop\n${text}`],
+    ['a trailing comma', (text: string) => text.replace(/\s*\}\s*$/, ',}')],
+  ])('refuses %s in cluster.json', async (_, edit) => {
+    writeFileSync(pathOf('cluster.json'), edit(read('cluster.json')));
+    expect(await bundle()).toMatchObject({ code: 1, stderr: expect.stringContaining('is not valid JSON') });
+  });
+
   it('removes a user that has no permissions, or only permissions', async () => {
     const before = contents();
     await bundle('--new-password', 'a/b');
