@@ -1,4 +1,5 @@
 import { formatCountWithNoun } from '../../base/format.ts';
+import { rejectWildcardPrefix } from '../../base/wildcard-prefix.ts';
 import type { Change, ItemChange } from '../../replay/change-tracer.ts';
 import { listChanges, overlappingRanges, type Selection, selectsKey } from '../../replay/changes.ts';
 import type { History } from '../../replay/history.ts';
@@ -16,7 +17,6 @@ import {
 } from '../history/selection.ts';
 import { atReadersPace, waitForReader } from '../terminal/backpressure.ts';
 import type { Command } from '../terminal/command.ts';
-import { checkEmptySelection } from '../terminal/empty-selection.ts';
 import { bytesField, exitWhenOutputCloses, printData, printError, printWildcardHint } from '../terminal/output.ts';
 import { writeOutputInBackground } from '../terminal/standard-streams.ts';
 
@@ -63,7 +63,7 @@ export async function changesCommand(
     const flushAtMs = await listChanges(waitingForReader(history), selection, printChange, onProgress);
     progress.end();
     if (rows === 0) {
-      checkEmptySelection(options.prefix);
+      rejectWildcardPrefix(options.prefix);
       printError(describeNoMatch(selection));
       printWildcardHint(key);
     }

@@ -106,9 +106,9 @@ export function printHint(text: string): void {
   if (process.stderr.isTTY && !processInvocation().isJson) printError(text);
 }
 
-/** Explains why a key or prefix that looks like a pattern matched nothing. Call this only if nothing matched. */
-export function printWildcardHint(keyOrPrefix = ''): void {
-  if (!keyOrPrefix.includes('*')) return;
+/** Explains why a key that looks like a pattern matched nothing. Call this only if nothing matched. */
+export function printWildcardHint(key = ''): void {
+  if (!key.includes('*')) return;
   printHint('Note: * is not a wildcard. A prefix matches every key that starts with it, so leave out the *.');
   printHint('To find keys by a pattern, use `raftkv cli keys --match <pattern>`.');
 }

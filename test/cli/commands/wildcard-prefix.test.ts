@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { serveCluster } from '../served-cluster.ts';
 
-describe('a prefix that ends in *', () => {
+describe('a prefix that contains *', () => {
   it.each([
     { args: ['cli', 'keys', 'a:*'], code: 65 },
     { args: ['cli', 'list', 'a:*'], code: 65 },
@@ -14,6 +14,8 @@ describe('a prefix that ends in *', () => {
     const { run, send } = await serveCluster();
     await send('set a:1 0 0 1\r\nx');
     expect(await run(...args)).toEqual({ code, stdout: '', stderr: expect.stringMatching(/"a:\*".*not a wildcard/) });
+    const inTheMiddle = args.map((arg) => arg.replace('a:*', 'a*1'));
+    expect(await run(...inTheMiddle)).toEqual({ code, stdout: '', stderr: expect.stringContaining('not a wildcard') });
   });
 
   it.each([[['cli', 'keys']], [['cli', 'list']], [['cli', 'delete', '--prefix', '--yes']], [['usage']]])(

@@ -1,5 +1,6 @@
 import { settleAll } from '../../../base/abort.ts';
 import { bytesText, countText, formatCountWithNoun } from '../../../base/format.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import type { Config } from '../../../config/schema.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
 import { base64Key } from '../../../memcached/encoding.ts';
@@ -11,7 +12,6 @@ import { newestStatus } from '../../admin/members.ts';
 import { fetchAllStatuses } from '../../admin/node-status.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { detailedExitCodeOf, EXIT_OUTCOME_UNKNOWN } from '../../terminal/exit-codes.ts';
 import { describeError, EXIT_USAGE, keyText, printError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
@@ -54,7 +54,7 @@ export async function deletePrefix(job: PrefixDeletion): Promise<StoreResult> {
   };
   if (signal.aborted) return unchanged('nothing was deleted');
   if (matches.items === 0) {
-    checkEmptySelection(keyText(prefix));
+    rejectWildcardPrefix(keyText(prefix));
     return unchanged('not found');
   }
   const amount = `${formatCountWithNoun(matches.items, 'item')} (${bytesText(matches.bytes)})`;

@@ -1,10 +1,10 @@
 import { previewValue } from '../../../base/errors.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import type { Item, RaftkvClient } from '../../../client/api.ts';
 import { type Supervision, supervise } from '../../processes/supervise.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { CommandError } from '../../terminal/exit-codes.ts';
 import { STOP_GRACE_SECONDS } from '../../terminal/options.ts';
 import { EXIT_OK } from '../../terminal/output.ts';
@@ -33,7 +33,7 @@ export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<numb
     try {
       const subscription = await client.follow(job.prefix, { exact: job.exact, signal });
       timer = reportOutages(subscription);
-      if (!job.exact && subscription.items.size === 0) checkEmptySelection(job.prefix);
+      if (!job.exact && subscription.items.size === 0) rejectWildcardPrefix(job.prefix);
       let hasRun = false;
       for await (const _ of subscription) {
         await runOnce(job, subscription.items, supervision).catch((error: unknown) => {

@@ -2,13 +2,13 @@ import { isUtf8 } from 'node:buffer';
 import { didYouMean, previewValue, RaftkvError } from '../../../base/errors.ts';
 import { bytesText, formatCountWithNoun } from '../../../base/format.ts';
 import { KeyPattern } from '../../../base/key-pattern.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import type { IncrOptions, Item, RaftkvClient, SetOptions } from '../../../client/api.ts';
 import { KEY_BYTES_MAX } from '../../../client/arguments.ts';
 import type { AssembledClient, Base64Items } from '../../../client/client.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { EXIT_FAILURE, formatTable, outputClosed, printHint, UsageError } from '../../terminal/output.ts';
 import { writeOutputInBackground } from '../../terminal/standard-streams.ts';
 import { showChanges } from './follow-output.ts';
@@ -219,7 +219,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     async run({ locks }, [prefix]) {
       const found = await locks(argumentText(prefix));
       if (found !== null) return { ...found, isSuccess: true };
-      checkEmptySelection(argumentText(prefix));
+      rejectWildcardPrefix(argumentText(prefix));
       return remarkResult('none', []);
     },
   },
@@ -232,7 +232,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       const signal = AbortSignal.any([interrupted, outputClosed]);
       try {
         const copy = await client.follow(argumentText(prefix), { exact, signal });
-        if (!exact && copy.items.size === 0) checkEmptySelection(argumentText(prefix));
+        if (!exact && copy.items.size === 0) rejectWildcardPrefix(argumentText(prefix));
         await showChanges(copy, (key, item) => show(formatItem(key, item)), signal);
       } catch (error) {
         if (!signal.aborted) throw error;
@@ -367,8 +367,8 @@ function prefixToScan(prefix: string | Buffer = '', pattern?: KeyPattern): strin
 }
 
 function explainEmptyListing(prefix: string | Buffer | undefined, pattern?: KeyPattern): void {
-  if (pattern !== undefined || argumentText(prefix).endsWith('*')) printHint(`Note: ${MATCH_NOTE}`);
-  checkEmptySelection(argumentText(prefix));
+  if (pattern !== undefined || argumentText(prefix).includes('*')) printHint(`Note: ${MATCH_NOTE}`);
+  rejectWildcardPrefix(argumentText(prefix));
 }
 
 function parsePrefixToDelete(text: string, isBase64: boolean): string {

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { RaftkvError } from '../../../base/errors.ts';
 import { bytesText } from '../../../base/format.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import { KEY_BYTES_MAX } from '../../../kv/operations/batch.ts';
 import { connectNodes, readLimits, runBulkWrite } from '../../admin/bulk-write.ts';
 import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
@@ -9,7 +10,6 @@ import { currentLogin } from '../../admin/credentials.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { LineFile } from '../../files/line-file.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../../terminal/output.ts';
 import { createProgressLine } from '../../terminal/progress-line.ts';
 import { loadSourceAccess, type SourceOptions } from './access.ts';
@@ -74,7 +74,7 @@ async function runCopy(
   const neededBytes = await listItems({ ...job, onProgress: (what) => progress.show('listing', what) });
   progress.end();
   if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
-  if (job.file.lineCount === 0) checkEmptySelection(prefix);
+  if (job.file.lineCount === 0) rejectWildcardPrefix(prefix);
   if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);
 
   const counts = newCounts();

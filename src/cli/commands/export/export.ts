@@ -1,4 +1,5 @@
 import { formatCountWithNoun } from '../../../base/format.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import type { TimeOption } from '../../../replay/times.ts';
 import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { parsePrefix } from '../../admin/listing.ts';
@@ -6,7 +7,6 @@ import { publishFile, requireNewFile, writeChunks } from '../../files/output-fil
 import { markPipeAsFailed, writeToStdout } from '../../files/pipe-output.ts';
 import { type ArchiveOptions, historyOptionsOf } from '../../history/locate.ts';
 import type { Command } from '../../terminal/command.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { beforeInterruption } from '../../terminal/signals.ts';
@@ -60,7 +60,7 @@ async function exportItems(file: string, options: ExportOptions, command: Comman
   try {
     const source = await readSource(options, command, { prefix, items, onProgress });
     progress.end();
-    if (items.receivedCount === 0) checkEmptySelection(options.prefix);
+    if (items.receivedCount === 0) rejectWildcardPrefix(options.prefix);
     let count = 0;
     const chunks = toChunks(items.lines(), (lines) => {
       count = lines;

@@ -2,6 +2,7 @@ import { onAbort } from '../../../base/abort.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { formatCountWithNoun } from '../../../base/format.ts';
 import { TemporaryFile } from '../../../base/temporary-files.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import type { Selection } from '../../../replay/changes.ts';
 import { type ApplyJob, applyUndo, isAtomic } from '../../../undo/apply.ts';
 import { type Plan, planUndo } from '../../../undo/plan.ts';
@@ -13,7 +14,6 @@ import { type ClockSkew, clockAheadError } from '../../history/clocks.ts';
 import { noteHistoryStart, warnOfPendingFlush, withHistory } from '../../history/replay-access.ts';
 import { checkSelectors, describeSelection, emptySelectorError, selectionOf } from '../../history/selection.ts';
 import { type PlanningOptions, rerunCommand, revertCommand, sessionIdOf } from '../../history/undo-commands.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import {
   describeError,
   EXIT_FAILURE,
@@ -63,7 +63,7 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
       const plan = await planUndo(history, selection, { ...settings, force, splitTransactions, values, onProgress });
       return { selection, plan, ...settings };
     });
-    if (plan.span === null) checkEmptySelection(options.prefix);
+    if (plan.span === null) rejectWildcardPrefix(options.prefix);
     return await previewOrApply({ options, selection, plan, nodes, values, itemBytesMax });
   } finally {
     values.close();

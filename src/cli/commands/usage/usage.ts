@@ -1,11 +1,11 @@
 import { countText } from '../../../base/format.ts';
+import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
 import { loadClientTarget, type TargetOptions } from '../../admin/client-target.ts';
 import { parsePrefix } from '../../admin/listing.ts';
 import { describeMissing, discoverMembers, findUnlocated } from '../../admin/members.ts';
 import { hasFailed, type NodeReport } from '../../admin/node-status.ts';
-import { checkEmptySelection } from '../../terminal/empty-selection.ts';
 import { jsonText, printData, printError, UsageError } from '../../terminal/output.ts';
 import { createDelayedProgressLine } from '../../terminal/progress-line.ts';
 import { describeUsage, usageJson } from './report.ts';
@@ -51,7 +51,7 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
     const scan = await scanStore(nodes, scope, showListing);
     const report = { cluster: target.cluster, ...scan, users, activity };
     progress.end();
-    if (report.tree.items === 0) checkEmptySelection(prefix);
+    if (report.tree.items === 0) rejectWildcardPrefix(prefix);
     if (activity !== null || users.length > 0)
       warnOfMissingMembers(reports, config ? 'cluster.json' : 'the URL or directory');
     printData(json ? jsonText(usageJson(report)) : describeUsage(report));

@@ -69,32 +69,39 @@ describe('raftkv export', () => {
     });
   });
 
-  it.each(['config:*', '*', 'other:*'])('refuses the pattern %s as a prefix, like copy', async (prefix) => {
-    const [source, target] = [await serveCluster(), await serveCluster()];
-    await source.send('set config:a:name 0 0 1\r\nx');
-    const directory = dirname(tempFile(''));
-    const refusal = { code: 1, stdout: '', stderr: expect.stringMatching(/not a wildcard\nLeave out the \*/) };
-    expect(await source.run('export', '--prefix', prefix, join(directory, 'saved.jsonl'))).toEqual(refusal);
-    expect(readdirSync(directory)).toEqual(['file']);
-    expect(await target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix)).toEqual(refusal);
-  });
+  it.each(['config:*', '*', 'other:*', 'config:*:name'])(
+    'refuses the pattern %s as a prefix, like copy',
+    async (prefix) => {
+      const [source, target] = [await serveCluster(), await serveCluster()];
+      await source.send('set config:a:name 0 0 1\r\nx');
+      const directory = dirname(tempFile(''));
+      const refusal = { code: 1, stdout: '', stderr: expect.stringMatching(/not a wildcard\nLeave out the \*/) };
+      expect(await source.run('export', '--prefix', prefix, join(directory, 'saved.jsonl'))).toEqual(refusal);
+      expect(readdirSync(directory)).toEqual(['file']);
+      expect(await target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix)).toEqual(refusal);
+    },
+  );
 
-  it('accepts, like copy, a prefix with * that selects a key, or that does not end in it', async () => {
+  it('accepts, like copy, a prefix with * that selects a key', async () => {
     const [source, target] = [await serveCluster(), await serveCluster()];
     const copy = (prefix: string) => target.run('copy', '--from', `127.0.0.1:${source.port}`, '--prefix', prefix);
     expect(await source.run('export')).toMatchObject({ code: 0, stdout: '' });
     await source.send('set a*b 0 0 1\r\nx', 'set ab 0 0 1\r\nx');
     expect(await source.run('export', '--prefix', 'a*')).toMatchObject({ stdout: '{"key":"a*b","value":"x"}\n' });
-    expect(await source.run('export', '--prefix', 'b*:')).toMatchObject({ code: 0, stdout: '' });
+    expect(await source.run('export', '--prefix', 'a*b')).toMatchObject({ stdout: '{"key":"a*b","value":"x"}\n' });
     expect((await copy('a*')).stdout).toContain('Copied 1 item (');
-    expect(await copy('b*:')).toMatchObject({ code: 0 });
+    expect(await copy('a*b')).toMatchObject({ code: 0 });
   });
 
-  it('accepts an empty prefix with * from a user who may read only that prefix', async () => {
+  it('refuses a pattern without searching beyond it, where the user may not read', async () => {
     const cluster = await serveCluster();
     await cluster.send('set ab 0 0 1\r\nx');
     const run = commandFor([await cluster.withUsers({ app: { read: ['a*:'] } })], 'app');
-    expect(await run('export', '--prefix', 'a*:')).toMatchObject({ code: 0, stdout: '' });
+    expect(await run('export', '--prefix', 'a*:')).toEqual({
+      code: 1,
+      stdout: '',
+      stderr: expect.stringContaining('not a wildcard'),
+    });
   });
 
   it('writes a private file, and never replaces one', async () => {

@@ -168,7 +168,7 @@ it('advises --split-transactions before --force if the conflict is another key o
   expect({ ...state, total: await shop.get('split-total') }).toEqual({ bad: null, good: 'paid', total: '2' });
 });
 
-describe('an undo whose --prefix ends in *', () => {
+describe('an undo whose --prefix contains *', () => {
   it('is refused if it selects nothing', async () => {
     await shop.set('gone:1', 'x');
     await deploy.request('delete gone:1\r\n');
@@ -177,6 +177,8 @@ describe('an undo whose --prefix ends in *', () => {
       const stderr = expect.stringMatching(/"gone:\*".*not a wildcard/);
       expect(result).toMatchObject({ code: 1, stdout: '', stderr });
     }
+    const inTheMiddle = await cluster.command('undo', '--user', 'deploy', '--prefix', 'g*:1', '--apply');
+    expect(inTheMiddle).toMatchObject({ code: 1, stderr: expect.stringContaining('not a wildcard') });
     expect(await shop.get('gone:1')).toBeNull();
   });
 
