@@ -142,7 +142,12 @@ export class LevelChecks {
     this.#world.trace(() => `${core.id}: appends entry ${core.log.lastIndex}, which raises the level to ${level}`);
     // Nodes serve as soon as they have applied any level entry. A leader that was rolled back can only offer its own.
     const levelMin = Math.min(this.#foundingLevelMin, incarnation.binary.highestSupportedLevel());
-    if (level < levelMin) this.#fail(`leader ${core.id} lets a new cluster serve at level ${level}, not ${levelMin}`);
+    // A level entry cannot lower the level, so only the first one in a log matters.
+    const isFirst = !this.#entries.some(
+      ({ index, term }) => index < core.log.snapshotIndex || core.log.termAt(index) === term,
+    );
+    if (isFirst && level < levelMin)
+      this.#fail(`leader ${core.id} lets a new cluster serve at level ${level}, not ${levelMin}`);
     if (level <= Math.min(...this.#founderLevels.values())) return;
     const later = core.configurations.entries.filter(({ index }) => index > core.log.commitIndex);
     const activeConfigurations = [committedIn(core), ...later.map(({ configuration }) => configuration)];
