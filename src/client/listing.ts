@@ -131,7 +131,8 @@ export class Listings {
         );
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
-      if (isEmpty) rejectWildcardPrefix(prefix);
+      // Any other `*` may come from a user's name, which `keyPart` leaves unescaped.
+      if (isEmpty && prefix.endsWith('*')) rejectWildcardPrefix(prefix);
       return count;
     }).catch((error: Error) => {
       // Callers rely on this code for a missing permission, even if some items were deleted.

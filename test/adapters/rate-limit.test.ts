@@ -185,8 +185,8 @@ it('keeps a block that was set by extending a counter', async () => {
   expect(await store.increment('ada')).toEqual({ totalHits: 12, resetTime: new Date(Date.now() + 3_600_000) });
 });
 
-it('resets nothing, without an error, if its prefix ends in * and has no counters', async () => {
-  const store = rateLimitStore(await newLibraryClient(), { prefix: 'login:*' });
+it.each(['login:*', 'login:*:ip:'])('resets nothing, without an error, if its prefix %s is empty', async (prefix) => {
+  const store = rateLimitStore(await newLibraryClient(), { prefix });
   await store.increment('ada');
   for (let i = 0; i < 2; i++) await store.resetAll?.();
   expect(await store.get?.('ada')).toBeUndefined();

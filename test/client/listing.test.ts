@@ -166,6 +166,7 @@ describe('deleteAll', () => {
     const { store } = await newStore();
     await Promise.all(['session:1', 'star:*1'].map((key) => store.set(key, 'x')));
     await expect(store.deleteAll('session:*')).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
+    expect(await store.deleteAll('session:a*b:')).toBe(0);
     expect(await store.deleteAll('star:*')).toBe(1);
     expect([...(await store.list('')).keys()]).toEqual(['session:1']);
   });
