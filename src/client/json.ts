@@ -21,22 +21,31 @@ const UNSAFE_INTEGER = new RegExp(`[-:,[ \\t\\r\\n]${SIXTEEN_DIGITS.source}(?:\\
 
 /**
  * Like `JSON.parse`, but an integer becomes a `bigint` if a number would change its digits, as in `getJson`.
- * @throws SyntaxError
+ * @throws RaftkvError REQUEST_REFUSED with the reason `INVALID_JSON`
  */
-export function parseJson<Value = Parsed>(text: string): Value {
+export function parseJson<Value = Parsed>(text: string | Buffer): Value {
   checkUnused('parseJson', 1, arguments);
+  if (typeof text === 'string' || Buffer.isBuffer(text)) return fromJson(null, text);
+  throw new RaftkvError('REQUEST_INVALID', `parseJson needs text or a Buffer, not ${previewValue(text)}`);
+}
+
+/**
+ * Like `JSON.stringify`, but writes a `bigint` as a number, as `setJson` does.
+ * @throws RaftkvError REQUEST_INVALID if JSON cannot hold the value
+ */
+export function stringifyJson(value: unknown): string {
+  checkUnused('stringifyJson', 1, arguments);
+  return toJson(null, value);
+}
+
+function parseExactly(text: string): Parsed {
   // Also rejects an invalid text that the marks would make valid, as in a property name without quotes.
   const parsed = JSON.parse(text);
   if (!SIXTEEN_DIGITS.test(text)) return parsed;
   return typeof parsed === 'number' || UNSAFE_INTEGER.test(text) ? parseWithBigints(text) : parsed;
 }
 
-/**
- * Like `JSON.stringify`, but writes a `bigint` as a number, as `setJson` does.
- * @throws TypeError for a circular value
- */
-export function stringifyJson(value: unknown): string {
-  checkUnused('stringifyJson', 1, arguments);
+function stringifyExactly(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch {
@@ -79,24 +88,24 @@ export function* tokensOf(text: string): Generator<{ readonly token: string; rea
 }
 
 /** Parses an item's value. Returns null for a missing one. @throws RaftkvError REQUEST_REFUSED */
-export function fromJson(key: string, value: Buffer | string | null | undefined): Parsed {
+export function fromJson(key: string | null, value: Buffer | string | null | undefined): Parsed {
   const text = value?.toString() ?? 'null';
   try {
-    return parseJson(text);
+    return parseExactly(text);
   } catch {
     throw failureError('REQUEST_REFUSED', {
-      message: `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
+      message: `${describeValue(key)} is not valid JSON: ${previewValue(text)}`,
       reason: 'INVALID_JSON',
     });
   }
 }
 
 /** Returns an item's value. @throws RaftkvError REQUEST_INVALID, also if the content would be lost entirely */
-export function toJson(key: string, value: unknown): string {
+export function toJson(key: string | null, value: unknown): string {
   const type = Object(value).constructor?.name ?? 'Object';
   let reason = `its type is ${value === undefined ? 'undefined' : type}`;
   try {
-    const text = stringifyJson(value);
+    const text = stringifyExactly(value);
     // A Map, or a promise that was not awaited, serializes to `{}`.
     if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
   } catch (error) {
@@ -104,7 +113,11 @@ export function toJson(key: string, value: unknown): string {
   }
   throw new RaftkvError(
     'REQUEST_INVALID',
-    `the value of ${previewValue(key)} can't be stored as JSON: ${reason}`,
+    `${describeValue(key)} can't be stored as JSON: ${reason}`,
     isPromise(value) ? 'Await it first.' : 'Pass a plain object, an array, text, a number, a boolean or null.',
   );
+}
+
+function describeValue(key: string | null): string {
+  return key === null ? 'the value' : `the value of ${previewValue(key)}`;
 }

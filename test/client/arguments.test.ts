@@ -162,6 +162,8 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
       ],
     },
     tryLock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
+    parseJson: { right: ['1'], wrong: [[undefined, null, 5, {}]] },
+    stringifyJson: { right: [1], wrong: [[undefined, work, Promise.resolve(1), new Map([[1, 2]])]] },
     keyPart: { right: ['a'], wrong: [[undefined, null, {}, ['a'], Number.NaN]] },
     lock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
     lead: {

@@ -21,7 +21,7 @@ const READS: Record<string, (key: string) => Promise<unknown>> = {
   },
   updateJson: (key) => store.updateJson(key, (value) => value),
   'transaction.getJson': (key) => store.transact(({ getJson }) => getJson(key)),
-  parseJson: async (key) => parseJson(`${await store.get(key)}`),
+  parseJson: async (key) => parseJson((await store.getItem(key))?.value ?? ''),
 };
 
 const WRITES: Record<string, (key: string, value: unknown) => Promise<unknown>> = {

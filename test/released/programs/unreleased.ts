@@ -4,11 +4,11 @@ import { parseJson, type RaftkvClient, stringifyJson } from 'raftkv';
 export async function markPaid(store: RaftkvClient, key: string): Promise<boolean> {
   const item = await store.getItem(key);
   if (item === null) return false;
-  const order = parseJson<{ id: number | bigint }>(item.value.toString());
+  const order = parseJson<{ id: number | bigint }>(item.value);
   return store.cas(key, stringifyJson({ ...order, paid: true }), item.unique);
 }
 
 export const serializer: { parse: typeof parseJson; stringify: typeof stringifyJson } = {
-  parse: (text) => parseJson(text.trim()),
+  parse: (text) => parseJson(`${text}`),
   stringify: () => 'null',
 };

@@ -95,7 +95,7 @@ export const methodScripts: Scripts = {
     const calls = [
       ...keys.flatMap((key) => [() => store.set(key, '1'), () => store.update(key, () => '1')]),
       ...options.flatMap((each) => [() => store.set('a', '1', each), () => store.add('a', '1', each)]),
-      ...[undefined, 1n, new Map()].map((value) => () => store.setJson('a', value)),
+      ...[undefined, new Map()].map((value) => () => store.setJson('a', value)),
       ...[0.5, 2n ** 64n, -(2n ** 64n)].map((by) => () => store.incr('a', by)),
       ...[0, 1.5].map((limit) => () => store.list('a', { limit })),
       ...['', '0', '1 2'].map((unique) => () => store.cas('a', '1', unique)),
