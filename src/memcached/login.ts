@@ -63,7 +63,10 @@ abstract class LoginParser<Parser extends Request, User> {
   /** Classifies the complete request that the protocol's parser holds. */
   abstract intentOf(buffer: Buffer): AnonymousRequestKind;
 
-  /** Parses the request that begins at `start`. Returns its length, or 0 if it is incomplete. */
+  /**
+   * Parses the request that begins at `start`. Returns its length, or 0 if it is incomplete. The protocol's parser then
+   * says whether a data block must be skipped.
+   */
   abstract parse(buffer: Buffer, start: number, end: number): number;
 
   protected attemptLogin(user: string, password: string, consumed: number): number {
@@ -112,13 +115,17 @@ export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;
     const { tokens } = parser;
+    parser.skipBytes = -1;
     const next = tokens.split(buffer, start, end);
     if (next === -1) return end - start > LINE_BYTES_MAX ? this.replyWith('hangUp', EMPTY_REPLY, end - start) : 0;
     if (parser.isHttpLine(buffer)) return this.replyWith('hangUp', EMPTY_REPLY, next - start);
     if (tokens.count > 0 && tokens.is(0, buffer, 'help')) return this.replyWith('refused', LOGIN_HELP, next - start);
     const isSet = tokens.count >= 5 && tokens.is(0, buffer, 'set');
     const bytes = isSet ? readUint32(buffer, skipPlus(buffer, tokens.start(4)), tokens.end(4)) : -1;
-    if (bytes < 0) return this.replyWith('refused', UNAUTHENTICATED, next - start);
+    if (bytes < 0) {
+      parser.rejectUnparsedLine(UNAUTHENTICATED, buffer, next - start);
+      return this.replyWith(parser.isLastOnConnection ? 'hangUp' : 'refused', UNAUTHENTICATED, next - start);
+    }
     if (bytes > LOGIN_TOKEN_BYTES_MAX) return this.replyWith('hangUp', BAD_TOKEN_FORMAT, end - start);
     const consumed = parser.readDataBlock(Command.set, bytes, buffer, start, next, end);
     if (consumed === 0) return 0;
@@ -153,6 +160,7 @@ export class SaslParser<User> extends LoginParser<BinaryParser, User> {
 
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;
+    parser.skipBytes = -1;
     if (buffer[start] !== REQUEST_MAGIC) return this.replyWith('hangUp', EMPTY_REPLY, end - start);
     if (end - start < PACKET_HEADER_BYTES) return 0;
     parser.readHeader(buffer, start);

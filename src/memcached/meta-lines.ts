@@ -10,8 +10,7 @@ import {
   OBJECT_TOO_LARGE,
   OPAQUE_TOO_LONG,
 } from './replies.ts';
-import { type TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
-import { readUint32 } from './tokens.ts';
+import type { TextRequest } from './text-request.ts';
 
 /** The parsers of the lines of meta commands. Each returns what `RequestParser.parse` returns. */
 
@@ -24,10 +23,10 @@ export function readMetaGet(request: TextRequest, buffer: Buffer, consumed: numb
 }
 
 export function readMetaSet(request: TextRequest, buffer: Buffer, start: number, next: number, end: number): number {
-  const { tokens } = request;
   const consumed = next - start;
-  const bytes = tokens.count < 3 ? -1 : readUint32(buffer, tokens.start(2), tokens.end(2));
-  if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return request.replyWith(BAD_LINE, consumed);
+  if (request.tokens.count < 3) return request.replyWith(BAD_LINE, consumed);
+  const bytes = request.readValueLength(buffer, 2);
+  if (bytes < 0) return request.rejectInvalidLength(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 3);
   const modeCounts = error === null || error === OPAQUE_TOO_LONG;
   if (modeCounts && !'SEAPR'.includes(request.meta.mode)) return request.rejectDataBlock(BAD_SET_MODE, bytes, consumed);

@@ -28,7 +28,7 @@ import {
   VERSION,
 } from './replies.ts';
 import { statsCommandOf } from './stats-subject.ts';
-import { TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
+import { TextRequest } from './text-request.ts';
 import { hasNewline, readCount, readSeconds, readUint32, skipPlus, skipSpaces, startsWith } from './tokens.ts';
 
 /**
@@ -67,8 +67,16 @@ const SLAB_CLASSES = 64;
 /** The highest level of `slabs automove`. */
 const SLAB_AUTOMOVE_LEVEL_MAX = 2;
 
-const ASCII_ONE = 0x31;
-const ASCII_NINE = 0x39;
+const ASCII_ZERO = 0x30;
+
+/** The parser alone decides what these do, so a sequence number makes no difference. */
+const IGNORES_NUMBER: ReadonlySet<Command> = new Set([
+  Command.reply,
+  Command.lastReply,
+  Command.hangUp,
+  Command.noop,
+  Command.notice,
+]);
 
 /** The parser of the text protocol. */
 export class RequestParser extends TextRequest {
@@ -84,9 +92,7 @@ export class RequestParser extends TextRequest {
     this.skipBytes = -1;
     this.decodedKey = null;
     this.number = 0;
-    const first = buffer[this.tokens.start(0)] ?? 0;
-    const isNumbered = first >= ASCII_ONE && first <= ASCII_NINE && this.tokens.count > 1;
-    return isNumbered
+    return this.isNumberedLine(buffer)
       ? this.#parseNumberedWrite(buffer, start, next, end)
       : this.#parseCommand(buffer, start, next, end);
   }
@@ -94,12 +100,11 @@ export class RequestParser extends TextRequest {
   /** Parses a write that is prefixed with its sequence number in a session. */
   #parseNumberedWrite(buffer: Buffer, start: number, next: number, end: number): number {
     const number = readCount(buffer, this.tokens.start(0), this.tokens.end(0));
-    if (number < 0) return this.#rejectUnknownCommand(buffer, next - start);
+    if (number < 0 || buffer[this.tokens.start(0)] === ASCII_ZERO)
+      return this.#rejectUnknownCommand(buffer, next - start);
     this.tokens.dropFirst();
     const consumed = this.#parseCommand(buffer, start, next, end);
-    const { command } = this;
-    const ignoresNumber = command === Command.reply || command === Command.noop || command === Command.notice;
-    if (consumed === 0 || ignoresNumber) return consumed;
+    if (consumed === 0 || IGNORES_NUMBER.has(this.command)) return consumed;
     this.number = number;
     // A write that waits would hold up its session.
     if (canBeNumbered(this) && waitOf(this) === null) return consumed;
@@ -207,7 +212,7 @@ export class RequestParser extends TextRequest {
 
   #rejectUnknownCommand(buffer: Buffer, consumed: number): number {
     if (this.tokens.count === 0) return this.replyWith(BAD_LINE, consumed);
-    return this.isHttpLine(buffer) ? this.#closeConnection(consumed) : this.replyWith(ERROR, consumed);
+    return this.isHttpLine(buffer) ? this.#closeConnection(consumed) : this.rejectUnparsedLine(ERROR, buffer, consumed);
   }
 
   #parseGet(command: Command, buffer: Buffer, consumed: number): number {
@@ -226,8 +231,8 @@ export class RequestParser extends TextRequest {
     const tokens = this.tokens;
     if (tokens.count < 5) return this.replyWith(BAD_LINE, next - start);
     this.readNoreply(buffer);
-    const bytes = readUint32(buffer, tokens.start(4), tokens.end(4));
-    if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.replyWith(BAD_LINE, next - start);
+    const bytes = this.readValueLength(buffer, 4);
+    if (bytes < 0) return this.rejectInvalidLength(BAD_LINE, next - start);
     const variant = this.#readStorageFields(command, buffer);
     if (variant === null) return this.rejectDataBlock(BAD_LINE, bytes, next - start);
     const wait = this.#readWait(command, buffer);

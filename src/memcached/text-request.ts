@@ -2,7 +2,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
 import { EMPTY_REPLY, Request, SKIP_CRLF_OR_LF } from '../requests/request.ts';
 import { BAD_DATA_CHUNK } from './replies.ts';
-import { areAllFieldsWithinLimit, readSeconds, startsWith, Tokens, Uint64Field } from './tokens.ts';
+import { areAllFieldsWithinLimit, readSeconds, readUint32, startsWith, Tokens, Uint64Field } from './tokens.ts';
 
 /**
  * The largest value length that memcached accepts in a command line: with its line end it fits a signed 32-bit number.
@@ -10,6 +10,19 @@ import { areAllFieldsWithinLimit, readSeconds, startsWith, Tokens, Uint64Field }
 export const VALUE_LENGTH_MAX = 2_147_483_645;
 const NEWLINE = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
+const ASCII_ZERO = 0x30;
+const ASCII_NINE = 0x39;
+
+/** The commands that have a data block, each with the index of the field that has its length. */
+const LENGTH_FIELDS: ReadonlyMap<string, number> = new Map([
+  ['set', 4],
+  ['add', 4],
+  ['replace', 4],
+  ['append', 4],
+  ['prepend', 4],
+  ['cas', 4],
+  ['ms', 2],
+]);
 
 /**
  * A request of the text protocol, with the parsing steps that several commands share. A step that completes the request
@@ -47,6 +60,18 @@ export abstract class TextRequest extends Request {
     this.argHigh = this.#scratchUint64.high;
     this.argLow = this.#scratchUint64.low;
     return valid;
+  }
+
+  /** Returns the length of a value, or -1 if the field is not a valid one. */
+  readValueLength(buffer: Buffer, index: number): number {
+    const bytes = readUint32(buffer, this.tokens.start(index), this.tokens.end(index));
+    return bytes > VALUE_LENGTH_MAX ? -1 : bytes;
+  }
+
+  /** Whether the command comes after a sequence number, which need not be valid. */
+  isNumberedLine(buffer: Buffer): boolean {
+    const first = buffer[this.tokens.start(0)] ?? 0;
+    return first >= ASCII_ZERO && first <= ASCII_NINE && this.tokens.count > 1;
   }
 
   /** Whether the line starts an HTTP request, whose body must never run as commands: any web page can send one. */
@@ -95,5 +120,26 @@ export abstract class TextRequest extends Request {
   rejectDataBlock(reply: Buffer, bytes: number, consumed: number): number {
     this.reply = this.noreply ? EMPTY_REPLY : reply;
     return this.completeAndSkipBlock(Command.reply, bytes, consumed);
+  }
+
+  /**
+   * Ends a request whose data block has no valid length, and with it the connection: nothing tells the value from the
+   * next command. As in memcached, `noreply` does not suppress the error.
+   */
+  rejectInvalidLength(reply: Buffer, consumed: number): number {
+    this.noreply = false;
+    this.reply = reply;
+    return this.complete(Command.lastReply, consumed);
+  }
+
+  /** Ends a request that is refused before its command is parsed, so that a data block does not run as commands. */
+  rejectUnparsedLine(reply: Buffer, buffer: Buffer, consumed: number): number {
+    const { tokens } = this;
+    this.noreply = false;
+    const name = this.isNumberedLine(buffer) ? 1 : 0;
+    const field = LENGTH_FIELDS.get(buffer.toString('latin1', tokens.start(name), tokens.end(name)));
+    if (field === undefined || name + field >= tokens.count) return this.replyWith(reply, consumed);
+    const bytes = this.readValueLength(buffer, name + field);
+    return bytes < 0 ? this.rejectInvalidLength(reply, consumed) : this.rejectDataBlock(reply, bytes, consumed);
   }
 }

@@ -71,6 +71,7 @@ export const AVOIDED: readonly string[] = [
   'numbers on values of more than 64 bytes: here they are no numbers',
   'bare newlines behind data: memcached refuses them, this server does not where the line had one, too',
   'data behind a bad key, flags, exptime or unique: 1.6.18 reads it as commands, 1.6.45 swallows it',
+  'an invalid length of a value: 1.6.18 reads the data as commands, 1.6.46 closes the connection',
   'numbers on items with tokens: memcached keeps the tokens where it counts in place',
   'ma with T: 1.6.18 sets the time of the item that a longer number has just replaced',
   'a cas unique that could be met: it differs from server to server (only older and newer ones are tried)',

@@ -99,8 +99,7 @@ export class Generator {
     const name = this.#one(['set', 'set', 'set', 'add', 'replace', 'append', 'prepend', 'cas']);
     const key = this.#dialect.hostile && this.#chance(0.01) ? 'k'.repeat(251) : this.#key();
     const value = this.#value(key);
-    const mayBeMissing = this.#dialect.hostile || name !== 'cas';
-    const bytes = mayBeMissing && this.#chance(0.02) ? this.#one(['-1', 'x', '']) : String(value.length);
+    if (this.#chance(0.02)) return this.#withoutLength([name, key, '0', '0'], value);
     const unique = name === 'cas' ? this.#argument(this.#dialect.casUniques) : '';
     const noreply = this.#chance(0.1) ? 'noreply' : '';
     const line = this.#line([
@@ -108,10 +107,16 @@ export class Generator {
       key,
       this.#argument(['0', '5', '4294967295']),
       this.#argument(EXPTIMES),
-      bytes,
+      String(value.length),
       unique,
       noreply,
     ]);
+    return line + this.#block(value, line);
+  }
+
+  /** An invalid length would end the stream, but a missing one does not. */
+  #withoutLength(fields: readonly string[], value: string): string {
+    const line = this.#line(fields);
     return line + this.#block(value, line);
   }
 
@@ -185,9 +190,9 @@ export class Generator {
       const line = this.#line(['ms', key, String(tooLargeBytes), ...flags]);
       return line + this.#block('x'.repeat(tooLargeBytes), line);
     }
-    const bytes = this.#chance(0.02) ? this.#one(['-1', 'x', '', 'S2']) : String(value.length);
+    if (this.#chance(0.02)) return this.#withoutLength(['ms', key], value);
     const longKey = hostile && this.#chance(0.01);
-    const line = this.#line(['ms', longKey ? 'k'.repeat(251) : key, bytes, ...flags]);
+    const line = this.#line(['ms', longKey ? 'k'.repeat(251) : key, String(value.length), ...flags]);
     return line + this.#block(value, line);
   }
 

@@ -25,6 +25,7 @@ function describeRequest(parser: RequestParser, bytes: Buffer): string {
   const { command, noreply, flags, exptimeSeconds, argHigh, argLow } = parser;
   switch (command) {
     case Command.reply:
+    case Command.lastReply:
     case Command.noop:
       return `reply ${parser.reply.toString('latin1')}`;
     case Command.stats:
@@ -163,7 +164,7 @@ describe('RequestParser', () => {
       reply: BAD_LINE,
     });
     expect(parsed('set a x 0 10 noreply\r\n').parser).toMatchObject({ skipBytes: 10, reply: EMPTY_REPLY });
-    expect(parsed('set a 0 0 -1\r\n').parser).toMatchObject({ skipBytes: -1, reply: BAD_LINE });
+    expect(parsed('set a 0 0 -1\r\n').parser).toMatchObject({ command: Command.lastReply, reply: BAD_LINE });
     expect(parsed('set a 0\r\n').parser).toMatchObject({ skipBytes: -1, reply: BAD_LINE });
   });
 

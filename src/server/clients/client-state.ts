@@ -109,6 +109,7 @@ export class ClientState implements Client {
   commandWhileStreaming(request: Request): Command | 'subscribed' | 'sharing' {
     const { command } = request;
     if (command === Command.noop) return Command.current;
+    if (command === Command.lastReply) return command;
     if (this.sharedSubscriptions === null) return 'subscribed';
     const hasId = command === Command.follow && argumentOf(request, 'listing').id !== undefined;
     return hasId || command === Command.unfollow || command === Command.reply ? command : 'sharing';

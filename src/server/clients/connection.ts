@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Replica } from '../../replica/replica.ts';
-import { commandKindOf } from '../../requests/commands.ts';
+import { Command, commandKindOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import type { User } from '../access/credentials.ts';
 import { ArrivalTimes } from '../diagnostics/arrival-times.ts';
@@ -370,7 +370,7 @@ export class Connection implements ReplyContext, MemoryHolder, LimitedConnection
     this.traffic.requests++;
     if (commandKindOf(parser.command) === 'write') this.traffic.writes++;
     this.#reader.consumeRequest();
-    if (client.stream === null) {
+    if (client.stream === null || parser.command === Command.lastReply) {
       if (parser.isLastOnConnection) this.#applyInputEvent('stop');
     } else if (parser.isLastOnConnection || !client.stream.allowsRequests) this.#applyInputEvent('takeOver');
     return true;

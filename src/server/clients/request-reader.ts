@@ -114,13 +114,13 @@ export class RequestReader {
   next(buffer: Buffer): NextInputKind {
     const { input } = this;
     const { parser, login, requestLogin } = this.protocol;
-    const mayLogIn = login !== null && this.#state !== 'established';
-    if (mayLogIn && this.#state !== 'anonymous') return this.#readLogin(buffer, login);
     if (this.#skippedBlock !== null) {
       input.consume(this.#skippedBlock.skip(buffer, input.start, input.end));
       if (this.#skippedBlock.isDone) this.#skippedBlock = null;
       return 'skipped';
     }
+    const mayLogIn = login !== null && this.#state !== 'established';
+    if (mayLogIn && this.#state !== 'anonymous') return this.#readLogin(buffer, login);
     if (input.length < input.needBytes) return 'incomplete';
     this.requestBytes = parser.parse(buffer, input.start, input.end, input.scannedBytes);
     if (requestLogin?.hasAuthenticated) {
@@ -149,10 +149,15 @@ export class RequestReader {
 
   /** Removes the request that `next` found from the input. */
   consumeRequest(): void {
+    this.#hasSentInterimReply = false;
+    this.#consume(this.requestBytes);
+  }
+
+  /** Removes a request from the input, and starts to skip its data block if it was rejected. */
+  #consume(bytes: number): void {
     const { skipBytes, skipEndBytes } = this.protocol.parser;
     if (skipBytes >= 0) this.#skippedBlock = new SkippedDataBlock(skipBytes, skipEndBytes);
-    this.#hasSentInterimReply = false;
-    this.input.consume(this.requestBytes);
+    this.input.consume(bytes);
   }
 
   #mayStartWithoutLogin(): boolean {
@@ -172,7 +177,7 @@ export class RequestReader {
   #readLogin(buffer: Buffer, login: Login): NextInputKind {
     const bytes = login.parse(buffer, this.input.start, this.input.end);
     if (bytes === 0) return 'incomplete';
-    this.input.consume(bytes);
+    this.#consume(bytes);
     this.reply = login.reply;
     if (login.failedUser !== null) this.#owner.onLoginFailed(login.failedUser);
     if (login.outcome === 'admitted') {

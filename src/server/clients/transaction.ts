@@ -80,6 +80,11 @@ export class ConnectionTransaction {
       this.discard();
       return 'ok';
     }
+    // No `commit` can follow to report this error.
+    if (command === Command.lastReply) {
+      this.discard();
+      return null;
+    }
     if (this.#commitError === null) this.#bufferCommand(this.#encoded, parser, input);
     return 'queued';
   }

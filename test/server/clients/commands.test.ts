@@ -49,7 +49,7 @@ const TABLES: Record<string, readonly Row[]> = {
     ['set a 0 0 1 yesreply\r\nx\r\n', 'STORED\r\n'],
     // As in memcached, a number may have a plus sign in these two places only.
     ['set a +1 +0 1\r\nx\r\nget a\r\n', 'STORED\r\nVALUE a 1 1\r\nx\r\nEND\r\n'],
-    [`set a 0 +-1 1\r\nx\r\nset a 0 0 +1\r\n${MN}`, `${BAD_LINE}${BAD_LINE}MN\r\n`],
+    [`set a 0 +-1 1\r\nx\r\nset a 0 0 +1\r\n${MN}`, `${BAD_LINE}${BAD_LINE}`],
     [`${given('1')}incr a +1\r\ntouch a +1\r\nget a\r\n`, `${BAD_DELTA}${BAD_EXPTIME}VALUE a 0 1\r\n1\r\nEND\r\n`],
   ],
   'keys and values of any bytes': [
@@ -174,13 +174,15 @@ const TABLES: Record<string, readonly Row[]> = {
     [`set ${key(251)} 0 0 1 noreply\r\nx\r\n${MN}`, 'MN\r\n'],
     [`set a x 0 1\nx\n${MN}`, `${BAD_LINE}MN\r\n`],
     [`set a x 0 1\nx\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    // Without a length, no data block is expected.
-    [`set a 0 0 -1\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    [`set a 0 0 x\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    [`set a 0 0 2147483646\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    [`set a 0 0 99999999999\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    [`set a 0 0 -1 noreply\r\nset a 0 0 noreply\r\n${MN}`, 'MN\r\n'],
     ['set a 0 0 2147483645\r\nmn\r\n', TOO_LARGE],
+  ],
+  'invalid lengths, which close the connection': [
+    [`set a 0 0 -1\r\n${MN}`, BAD_LINE],
+    [`set a 0 0 x\r\n${MN}`, BAD_LINE],
+    [`set a 0 0 2147483646\r\n${MN}`, BAD_LINE],
+    [`set a 0 0 99999999999\r\n${MN}`, BAD_LINE],
+    [`set a 0 0 -1 noreply\r\n${MN}`, BAD_LINE],
+    [`set a 0 0 noreply\r\n${MN}`, BAD_LINE],
   ],
   'the end of a data block': [
     ['set a 0 0 5\r\nhelloXXget a\r\n', `${BAD_CHUNK}END\r\n`],

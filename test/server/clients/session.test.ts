@@ -90,7 +90,7 @@ describe('the session of a client', () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     const { client, ask } = await begin(port);
-    expect(await ask('1 append a 0 0 x', '1 incr a b')).toEqual([
+    expect(await ask('1 append a x 0 1\r\nv', '1 incr a b')).toEqual([
       'CLIENT_ERROR bad command line format',
       'CLIENT_ERROR invalid numeric delta argument',
     ]);
