@@ -115,7 +115,9 @@ export interface ConnectionEvents<Request> {
   onResponseTime?(responseMs: number): void;
   /** A response has timed out. The connection stays open, because the response may still arrive. */
   onTimeout?(reason: string): void;
-  /** The last event. Pending requests get no response. */
+  /** `destroy` was called, possibly after `onClosed`. */
+  onDestroy?(): void;
+  /** The last event of the socket. Pending requests get no response. */
   onClosed(info: CloseInfo): void;
 }
 
@@ -304,6 +306,7 @@ export class Connection<Request> {
 
   destroy(): void {
     this.#close('closed-by-client', 'the client closed the connection');
+    this.#events.onDestroy?.();
   }
 
   /** Closes the connection because the node has failed. */

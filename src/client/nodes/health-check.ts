@@ -19,7 +19,7 @@
  */
 import { type ClientSettings, type Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { type ContactListener, type ProbeEvents, ProbeRound } from './probe-round.ts';
+import type { ProbeEvents, ProbeRound } from './probe-round.ts';
 import { MUCH_SLOWER_FACTOR, ResponseTimes, SLOW_RESPONSE_MS } from './response-times.ts';
 
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
@@ -53,8 +53,7 @@ interface NodeHealth {
 }
 
 interface HealthCheckOwner {
-  clusterId(): string;
-  readonly onContact: ContactListener;
+  createRound(): ProbeRound;
   /** `alternative` is `node` itself if only a connection was dropped. */
   onFailed(node: Endpoint, alternative: Endpoint): void;
   onSlow(node: Endpoint, alternative: Endpoint, reason: string): void;
@@ -88,7 +87,7 @@ export class HealthCheck {
     if (health.silentConnections.size === 0) {
       endSilence(health);
     } else if (health.round === null && (this.#endpoints.all.length > 1 || connection.mayBeDropped)) {
-      health.round = this.#createRound();
+      health.round = this.#owner.createRound();
       this.#probeSilentNode(node, health.round);
     }
   }
@@ -197,7 +196,7 @@ export class HealthCheck {
   /** The suspect is probed only if the alternative beats the application's `responseMs`, which saves a handshake. */
   #startComparison(suspect: Endpoint, alternative: Endpoint, responseMs: number): void {
     const { clock } = this.#settings;
-    const round = this.#createRound();
+    const round = this.#owner.createRound();
     this.#comparison = round;
     round.after(COMPARISON_MS_MAX, this.stopComparison);
     round.measure(alternative, this.stopComparison, (alternativeTimes, handshakeMs) => {
@@ -223,10 +222,6 @@ export class HealthCheck {
   #msUntil(dueAtMs: number): number {
     const { clock, tlsPacing } = this.#settings;
     return Math.max(dueAtMs, tlsPacing?.probesResumeAtMs ?? 0) - clock.monotonicMs();
-  }
-
-  #createRound(): ProbeRound {
-    return new ProbeRound({ ...this.#settings, requiredClusterId: this.#owner.clusterId() }, this.#owner.onContact);
   }
 
   #healthOf(node: Endpoint): NodeHealth {

@@ -5,19 +5,27 @@
  * The network layer, from the bottom up:
  *
  * - `connection.ts`: one socket to one node. `line-reader.ts` and `reply-reader.ts` parse its responses.
- * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts`, `tls-check.ts` and this file: which nodes exist, and which
- *   are usable. `standby.ts` keeps that knowledge current while the client is idle.
+ * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts`, `tls-check.ts`, `login-check.ts` and this file: which nodes
+ *   exist, and which are usable. `standby.ts` keeps that knowledge current while the client is idle.
  * - `selector.ts`: which node a sender or a subscription uses, and when it retries.
  * - `failover.ts` (calls), `subscription-stream.ts` and `watch-stream.ts`: what is resent after a failure.
  */
 import { defer } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { ClusterCheck } from './cluster-check.ts';
-import { type ClientObserver, type ClientSettings, Connection, type ConnectionEvents } from './connection.ts';
+import {
+  type ClientObserver,
+  type ClientSettings,
+  type CloseInfo,
+  Connection,
+  type ConnectionEvents,
+} from './connection.ts';
 import { type Endpoint, Endpoints } from './endpoints.ts';
 import type { ClusterIdentity } from './greeting.ts';
 import { HealthCheck } from './health-check.ts';
+import { LoginCheck } from './login-check.ts';
 import { connectionError, type Failure, unreachableError } from './outcomes.ts';
+import { ProbeRound } from './probe-round.ts';
 import { Standby } from './standby.ts';
 import { backoffMs } from './timers.ts';
 import { TLS_REMEDY, TlsCheck } from './tls-check.ts';
@@ -61,6 +69,7 @@ export class NodePool {
   readonly #clusterCheck: ClusterCheck;
   readonly #healthCheck: HealthCheck;
   readonly #tlsCheck: TlsCheck;
+  readonly #loginCheck: LoginCheck;
   readonly #standby: Standby;
   /** The connections that have passed the cluster check, except the standby's. */
   readonly #readyConnections = new Set<Pick<Connection<never>, 'fail'>>();
@@ -80,9 +89,9 @@ export class NodePool {
     this.endpoints = new Endpoints(settings);
     this.#standby = new Standby(this.endpoints, settings, (node, events) => this.#openVerified(node, events));
     this.#tlsCheck = new TlsCheck(this.endpoints, settings, (error) => this.#reportMisconfiguration(error));
+    this.#loginCheck = new LoginCheck(this.endpoints, () => this.#createRound());
     this.#healthCheck = new HealthCheck(this.endpoints, settings, {
-      clusterId: () => this.#clusterCheck.clusterId,
-      onContact: (node, problem) => (this.#stateOf(node).problem = problem),
+      createRound: () => this.#createRound(),
       onFailed: (node, alternative) => this.#handleNodeFailed(node, alternative),
       onSlow: (node, alternative, reason) => this.#handleNodeSlow(node, alternative, reason),
     });
@@ -143,7 +152,10 @@ export class NodePool {
     return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE', remedy };
   }
 
-  /** Opens a connection, and tracks the node's health through it. `onReady` waits for the cluster id check. */
+  /**
+   * Opens a connection, and tracks the node's health through it. `onReady` waits for the cluster id check, and
+   * `onClosed` reports a refused login only if that is final.
+   */
   connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
     const state = this.#stateOf(node);
     const isTrial = state.status === 'retryable';
@@ -174,7 +186,11 @@ export class NodePool {
         events.onClosed(info);
       },
     };
-    const connection: Connection<Request> = this.#openVerified(node, tracked, responseTimeoutMs);
+    const connection: Connection<Request> = this.#openVerified(
+      node,
+      this.#withLoginCheck(node, tracked),
+      responseTimeoutMs,
+    );
     return connection;
   }
 
@@ -185,6 +201,34 @@ export class NodePool {
     state.isConnected = false;
     this.#failoverStart = { node, reason: message };
     if (isFailure) this.#reportConnectionError(unreachableError(message, reason));
+  }
+
+  /** Delays `onClosed` after a refused login until the verdict. Unless it is final, the node counts as unavailable. */
+  #withLoginCheck<Request>(node: Endpoint, events: ConnectionEvents<Request>): ConnectionEvents<Request> {
+    let isAbandoned = false;
+    let stopWaiting = () => {};
+    return {
+      ...events,
+      onClosed: (info) => {
+        const closeAs = (cause: CloseInfo['cause']) => events.onClosed({ ...info, cause });
+        const onVerdict = (isFinal: boolean) => closeAs(isFinal ? 'login-refused' : 'rejected');
+        if (info.cause !== 'login-refused') return events.onClosed(info);
+        if (isAbandoned) return closeAs('closed-by-client');
+        stopWaiting = () => {
+          if (this.#loginCheck.cancel(onVerdict)) defer(() => closeAs('closed-by-client'));
+        };
+        this.#loginCheck.start(node, onVerdict);
+      },
+      onDestroy: () => {
+        isAbandoned = true;
+        stopWaiting();
+      },
+    };
+  }
+
+  #createRound(): ProbeRound {
+    const settings = { ...this.settings, requiredClusterId: this.#clusterCheck.clusterId };
+    return new ProbeRound(settings, (node, problem) => (this.#stateOf(node).problem = problem));
   }
 
   /** Opens a connection that becomes ready only if the node belongs to the client's cluster. */

@@ -1,4 +1,4 @@
-/** The temporary connections and timers of one round of a health check. */
+/** The temporary connections and timers of one round of a health check or a login check. */
 import { PROBE_KEY } from '../../requests/probe-key.ts';
 import { type ClientSettings, type CloseInfo, Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -14,7 +14,7 @@ export interface ProbeEvents {
 }
 
 /** `problem` is null if the node has answered the greeting. */
-export type ContactListener = (node: Endpoint, problem: string | null) => void;
+type ContactListener = (node: Endpoint, problem: string | null) => void;
 
 export class ProbeRound {
   readonly #settings: ClientSettings;

@@ -16,8 +16,8 @@ interface StreamAttemptResult extends CloseInfo {
 /**
  * Sends `request` to each node in turn until one answers `OK`, and then calls `onLine` for each line. Resolves when
  * any of `signals` is aborted, and rejects with anything that `onLine` throws.
- * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if the user may not read all keys or any node
- * refused the login, otherwise NOT_DONE; WATCH_ENDED if the stream ends; CONFIG_INVALID if the nodes belong to
+ * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if the user may not read all keys or the login
+ * is refused, otherwise NOT_DONE; WATCH_ENDED if the stream ends; CONFIG_INVALID if the nodes belong to
  * different clusters
  */
 export async function watchStream(
@@ -47,8 +47,8 @@ export async function watchStream(
     if (isAborted()) return;
     if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${message}`, 'Watch again.');
     if (isDenial(refusal)) throw permissionDeniedError(refusal);
-    if (cause === 'login-refused') error = accessRefusedError(message);
-    else if (error.code !== 'ACCESS_REFUSED') error = notDoneError(message, reason);
+    if (cause === 'login-refused') throw accessRefusedError(message);
+    error = notDoneError(message, reason);
   }
 }
 

@@ -2,8 +2,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Client } from '../../../src/client/api.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { connectPatiently, newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
+import { closedPort } from '../../support/closed-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
-import { dies, fakeNode } from '../fake-node.ts';
 
 const LOGIN = { user: 'shop', password: 's3cret' };
 
@@ -64,8 +64,8 @@ describe('a node that requires a login', () => {
     await expect(client.watch(() => {}, new AbortController().signal)).rejects.toMatchObject(refusal);
   });
 
-  it('is reported by `watch` even if a later node fails for another reason', async () => {
-    const nodes = [`127.0.0.1:${(await serveWithAuthFile()).port}`, (await fakeNode(dies)).address];
+  it('is reported by `watch` even if a later node is down', async () => {
+    const nodes = [`127.0.0.1:${(await serveWithAuthFile()).port}`, `127.0.0.1:${closedPort()}`];
     const client = connectPatiently({ nodes, ...LOGIN, password: 'wrong' });
     onTestFinished(() => client.close());
     const watching = client.watch(() => {}, new AbortController().signal);
