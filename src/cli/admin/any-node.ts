@@ -5,6 +5,7 @@ import { PERMISSION_DENIED_PREFIX } from '../../memcached/reply-texts.ts';
 import { keyText } from '../terminal/output.ts';
 import { isUnsupported } from './listing.ts';
 import { type Mistake, mistakeOf, TOO_OLD, UPGRADE_REMEDY, unreachableError } from './node-failure.ts';
+import { isFinalOnClientPorts } from './refused-login.ts';
 import {
   ConnectionError,
   connectServer,
@@ -33,7 +34,7 @@ export async function withAnyNode<T>(
   for (const node of nodes) {
     let server: TextConnection | undefined;
     try {
-      server = await connectNode(node);
+      server = await connectNode(node, nodes);
       return await use(server);
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code !== 'PEER_UNREACHABLE') throw error;
@@ -51,8 +52,24 @@ export async function withAnyNode<T>(
   throw failureError('PEER_UNREACHABLE', { message, reason }, NODE_REMEDIES.connection);
 }
 
-/** Connects to a configured node. @throws RaftkvError see `connectServer` */
-export async function connectNode(node: ServerAccess): Promise<TextConnection> {
+/**
+ * Connects to one of the configured `nodes`. If it refuses a login that the others accept, it counts as unreachable.
+ * @throws RaftkvError see `connectServer`
+ */
+export async function connectNode(
+  node: ServerAccess,
+  nodes: readonly ServerAccess[] = [node],
+): Promise<TextConnection> {
+  try {
+    return await connectInTime(node);
+  } catch (error) {
+    const isRefused = error instanceof RaftkvError && error.code === 'ACCESS_REFUSED';
+    if (!isRefused || (await isFinalOnClientPorts(node, nodes))) throw error;
+    throw new ConnectionError('PEER_UNREACHABLE', error.message);
+  }
+}
+
+async function connectInTime(node: ServerAccess): Promise<TextConnection> {
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
   try {

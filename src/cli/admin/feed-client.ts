@@ -6,7 +6,16 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { isBody, type OperatorAccess, requestChecked } from './admin-client.ts';
 import { createIdleTimeout } from './idle-timeout.ts';
-import { type AdminAddress, type FailedNode, failureOf, isDenied, NOT_A_NODE, NodeFailure } from './node-failure.ts';
+import {
+  type AdminAddress,
+  type FailedNode,
+  failureOf,
+  isDenied,
+  isLoginRefusal,
+  NOT_A_NODE,
+  NodeFailure,
+} from './node-failure.ts';
+import { isFinalOnAdminPorts } from './refused-login.ts';
 
 /**
  * Subscribes to the cluster views that a node publishes at `GET /events`. If the node fails or goes idle, the client
@@ -56,7 +65,7 @@ export async function* subscribeToFeed(
       idleTimeout.end();
     }
     if (signal.aborted) return;
-    if (isDenied(failure.kind))
+    if (isLoginRefusal(failure) ? await isFinalOnAdminPorts(access, node, nodes) : isDenied(failure.kind))
       throw new RaftkvError(
         'ACCESS_REFUSED',
         `${hostAndPort(node.host, node.adminPort)}: ${failure.message}`,

@@ -22,8 +22,10 @@ import {
   findMistake,
   formatFailures,
   isDenied,
+  isLoginRefusal,
   NodeFailure,
 } from './node-failure.ts';
+import { isFinalOnAdminPorts } from './refused-login.ts';
 
 /**
  * The members client reads and changes the membership through the leader, which it finds by trying each node:
@@ -89,7 +91,7 @@ export function createMembersClient(
       const nodeKey = `${node.id} ${node.host} ${node.adminPort}`;
       if (tried.has(nodeKey)) continue;
       tried.add(nodeKey);
-      const attempt = await tryNode(access, node, adminRequest);
+      const attempt = await tryNode(access, node, nodes, adminRequest);
       if (!(attempt instanceof NodeFailure)) {
         const responder = node;
         order = [responder, ...nodes.filter(({ id }) => id !== responder.id)];
@@ -174,6 +176,7 @@ export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, chang
 async function tryNode(
   access: OperatorAccess,
   node: AdminAddress,
+  nodes: readonly AdminAddress[],
   adminRequest: JsonRequest,
 ): Promise<RequestAttemptResult | NodeFailure> {
   const request = new AbortController();
@@ -190,6 +193,7 @@ async function tryNode(
   if (result.kind === 'answered') return result;
   const { kind, status, body } = result;
   if (body === null || status === 503 || redirectOf(result) !== null) return result;
+  if (isLoginRefusal(result) && !(await isFinalOnAdminPorts(access, node, nodes))) return result;
   const code = isDenied(kind) ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
 }
@@ -198,8 +202,17 @@ function redirectOf({ body }: NodeFailure): KnownLeader | null {
   return isBody<NotLeaderBody>(body, 'leader') ? body.leader : null;
 }
 
+/** No refused login among the failures is final, so it matters only if it is the leader's. */
 function explainNoLeader(failed: readonly FailedNode[]): RequestAttemptResult {
-  if (findMistake(failed) || failed.every(({ failure }) => failure.kind === 'down'))
+  const refusals = failed.filter(({ failure }) => isLoginRefusal(failure));
+  const leader = refusals.find(({ node }) => failed.some(({ failure }) => redirectOf(failure)?.id === node.id))?.node;
+  if (leader !== undefined) {
+    const what = `only the leader can handle the request, and it refuses a login that other nodes accept:\n${formatFailures(failed)}`;
+    const remedy = `Copy the current authFile to node ${leader.id}, and send it SIGHUP.`;
+    return { kind: 'down', error: new RaftkvError('ACCESS_REFUSED', what, remedy) };
+  }
+  const mistake = findMistake(failed.filter((each) => !refusals.includes(each)));
+  if (mistake || failed.every(({ failure }) => failure.kind === 'down'))
     return { kind: 'down', error: allFailedError(failed) };
   const what = `the cluster did not respond:\n${formatFailures(failed)}`;
   const remedy = 'A majority of the voters must be up. Run `raftkv status` to see which nodes are.';

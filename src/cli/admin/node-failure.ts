@@ -21,6 +21,11 @@ export function isDenied(kind: FailureKind | undefined): kind is 'ACCESS_REFUSED
   return kind === 'ACCESS_REFUSED' || kind === 'certificateDenied';
 }
 
+/** Unlike other denials, this one may be due to the node's old `authFile`. */
+export function isLoginRefusal({ kind, status }: NodeFailure): boolean {
+  return kind === 'ACCESS_REFUSED' && status === 401;
+}
+
 export const NOT_A_NODE = 'the server is not a raftkv node';
 export const TOO_OLD = 'the node is too old for this command';
 export const UPGRADE_REMEDY =
