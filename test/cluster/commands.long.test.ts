@@ -53,7 +53,7 @@ const CONVERSATION: readonly (readonly [string, string])[] = [
   ['delete {k}.new 0', 'DELETED'],
   ['delete {k}.n 5', 'DELETED'],
   ['delete {k}.n now', 'CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]'],
-  ['set {k} 0 0 abc', 'CLIENT_ERROR bad command line format'],
+  ['set {k} abc 0 1\r\nx', 'CLIENT_ERROR bad command line format'],
   [`get ${'k'.repeat(251)}`, 'CLIENT_ERROR bad command line format'],
   ['set {k} 0 0 1\r\ntoolong', 'CLIENT_ERROR bad data chunk'],
   ['', 'CLIENT_ERROR bad command line format'],

@@ -53,9 +53,12 @@ describe('while one node has an old authFile', () => {
     await repeat((key) => lead(clientOf('added'), `leader:${key}`, { ttlSeconds: 60 }, async () => {}));
   });
 
-  it.each(['cli keys', 'cli set a b', 'member list'])('a new user can run `raftkv %s`', async (command) => {
-    expect(await cluster.command(...command.split(' '))).toMatchObject({ code: 0 });
-  });
+  it.each(['cli keys', 'cli set a b', 'member list', 'usage --seconds 1', 'bench --seconds 1 --keys 10'])(
+    'a new user can run `raftkv %s`',
+    async (command) => {
+      expect(await cluster.command(...command.split(' '))).toMatchObject({ code: 0 });
+    },
+  );
 
   it('a new user gets the views that `raftkv top` shows', async () => {
     const stop = new AbortController();

@@ -1,5 +1,6 @@
 import { hostAndPort } from '../../../base/addresses.ts';
 import { type ErrorReason, RaftkvError } from '../../../base/errors.ts';
+import { isFinalOnClientPorts } from '../../admin/refused-login.ts';
 import { SILENCE_WARNING_MS, warnOfSilence, watchSilence } from '../../admin/silence.ts';
 import type { ServerAccess } from '../../admin/text-connection.ts';
 import { type LoadConnection, openLoadConnection } from './connection.ts';
@@ -99,7 +100,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     }
   };
 
-  const connect = (state: ConnectionState, server: number, onConnectResult: (failure: RaftkvError | null) => void) => {
+  const connect = (state: ConnectionState, server: number, onConnectResult: OnConnectResult) => {
     const access = servers[server % servers.length];
     if (access === undefined || isClosed) return;
     let nowMs = 0;
@@ -108,7 +109,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
         state.connection = connection;
         reachedServers.add(access);
         resultCount++;
-        onConnectResult(null);
+        onConnectResult(access, null);
         fillPipeline(state, phase.pipelineDepth, performance.now());
       },
       onReply(outcome, line) {
@@ -130,7 +131,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
         resultCount++;
         state.connection = null;
         const cause = `${formatAddress(access)}: ${message}`;
-        onConnectResult(isLoginRejected ? loginError(cause) : connectError(cause, reason));
+        onConnectResult(access, isLoginRejected ? loginError(cause) : connectError(cause, reason));
         const lost = state.requests.splice(0);
         inFlight -= lost.length;
         for (const request of lost) phase.onReply(request, 'error', cause, performance.now());
@@ -152,8 +153,9 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     for (const server of servers.slice(0, count)) if (!reachedServers.has(server)) warnOfSilence(formatAddress(server));
   };
   const stopWatching = watchSilence(() => resultCount, warnOfUnreached);
+  const waitForFirstConnect = createFirstConnectWaiter(servers);
   const failures = await Promise.all(
-    states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult), servers)),
+    states.map((state, i) => waitForFirstConnect((onConnectResult) => connect(state, i, onConnectResult))),
   ).finally(stopWatching);
   // With fewer connections than requested, the result would describe a different load.
   const isFatal = (each: RaftkvError | null) => each?.code === 'ACCESS_REFUSED' || each?.reason === 'CONNECTIONS_FULL';
@@ -188,18 +190,25 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
 
 export const formatAddress = ({ address }: ServerAccess) => hostAndPort(address.host, address.port);
 
-/** Resolves with null once the connection is ready, or with the last error once every server has failed. */
-function waitForFirstConnect(
-  start: (onResult: (failure: RaftkvError | null) => void) => void,
-  servers: readonly ServerAccess[],
-): Promise<RaftkvError | null> {
-  return new Promise((resolve) => {
-    let failures = 0;
-    start((failure) => {
-      failures++;
-      if (failure === null || failure.code === 'ACCESS_REFUSED' || failures >= servers.length) resolve(failure);
+type OnConnectResult = (server: ServerAccess, failure: RaftkvError | null) => void;
+
+/**
+ * Returns a function that resolves with null once a connection is ready, or with the last error once every server has
+ * failed or a refused login is final.
+ */
+function createFirstConnectWaiter(servers: readonly ServerAccess[]) {
+  /** All connections share one verdict, so that a thousand refusals do not cause a thousand polls. */
+  let isRefusalFinal: Promise<boolean> | undefined;
+  return (start: (onResult: OnConnectResult) => void) =>
+    new Promise<RaftkvError | null>((resolve) => {
+      let failures = 0;
+      start((server, failure) => {
+        if (failure === null || ++failures >= servers.length) return resolve(failure);
+        if (failure.code !== 'ACCESS_REFUSED') return;
+        isRefusalFinal ??= isFinalOnClientPorts(server, servers);
+        void isRefusalFinal.then((isFinal) => isFinal && resolve(failure));
+      });
     });
-  });
 }
 
 function loginError(cause: string): RaftkvError {

@@ -47,7 +47,7 @@ export async function sampleActivity(
     if (!stop.signal.aborted) warnings.push(`${missing}: ${error.message}`);
   };
   const open = async (node: ServerAccess): Promise<WatchedNode> => {
-    const server = await connectNode(node);
+    const server = await connectNode(node, nodes);
     servers.push(server);
     const stats = await readStats(server, 'stats');
     return { id: Number(stats.get('node_id')), server, appliedIndex: Number(stats.get('applied_index')) };
