@@ -102,6 +102,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   const parse = async (item: Stored): Promise<SessionData> => serializer.parse(item.value.toString());
   /** The time left of a session that ends at its stored date, whatever its TTL. Null for any other session. */
   const fixedMsLeft = (stored: SessionData) => (expiresWithCookie && isFastify(stored) ? cookieMsLeft(stored) : null);
+  const hasEnded = (stored: SessionData) => (fixedMsLeft(stored) ?? Number.POSITIVE_INFINITY) <= 0;
   /** Includes a session past its stored date that a slow request may still save, or "log out everywhere" would miss it. */
   const load = async (item: Item) => {
     const data = await parse(item);
@@ -245,7 +246,11 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       const read = await queue.afterSaves(id, () => latestReads.read(id, () => items.get(id)));
       const data = read.item && (await load(read.item));
       if (!data || !read.item) return null;
-      if ((fixedMsLeft(data) ?? Number.POSITIVE_INFINITY) <= 0) return null;
+      if (hasEnded(data)) {
+        // This request may be a logout, which will not find the session. A slow request must not undo that.
+        await queue.save(id, async (stored) => (stored && hasEnded(await parse(stored)) ? DELETION : null));
+        return null;
+      }
       const dated = Object.assign(read, { endMs: itemEndMsOf(data, read.item) });
       // Fastify makes no other call at the start of a request.
       if (isFastify(data)) {

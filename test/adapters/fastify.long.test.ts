@@ -168,11 +168,11 @@ describe('a Fastify login with a fixed lifetime', () => {
     expect(await store.get(id)).toBeNull();
   });
 
-  it('ends although its item has a longer TTL, and does not renew that', async () => {
+  it('ends although its item has a longer TTL, and removes that item', async () => {
     const { client, id, userAfter } = await logInFixed();
     await client.touch(`session:${id}`, 700);
     expect(await userAfter(600)).toBeUndefined();
-    expect((await client.getItem(`session:${id}`))?.ttlSeconds).toBe(100);
+    expect(await client.getItem(`session:${id}`)).toBeNull();
   });
 
   it('ends after ttl with disableTouch, if that comes before the date of its cookie', async () => {
@@ -192,10 +192,21 @@ describe('a Fastify login with a fixed lifetime', () => {
     const { request, advance, userAfter } = await logInFixed();
     await advance(590);
     await request(async (session) => {
-      await userAfter(20);
+      await advance(20);
       session.user = 'grace';
     });
     expect(await userAfter(0)).toBe('grace');
+  });
+
+  it('is not revived by a slow request after a logout that came past its date', async () => {
+    const { request, advance, userAfter } = await logInFixed();
+    await advance(590);
+    await request(async (session) => {
+      await advance(20);
+      await request((other) => other.destroy());
+      session.user = 'grace';
+    });
+    expect(await userAfter(0)).toBeUndefined();
   });
 
   it('stays in all while a slow request can save it, so that logging out everywhere lasts', async () => {
