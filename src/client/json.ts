@@ -16,8 +16,13 @@ const LONG_INTEGER = /^-?\d{16,}$/;
 // These two searches cost a fraction of parsing, because V8 is several times faster at `\d\d\d` than at `\d{3}`.
 /** Skips quickly through most texts, but also finds a long fraction. */
 const SIXTEEN_DIGITS = new RegExp('\\d'.repeat(16));
-/** Finds an integer from 9 × 10^15, just below the first unsafe one, in an array or object. */
-const UNSAFE_INTEGER = new RegExp(`[-:,[ \\t\\r\\n]${SIXTEEN_DIGITS.source}(?:\\d|(?<=9\\d{15}))`);
+/**
+ * Finds an integer from 9 × 10^15, just below the first unsafe one, in an array or object. It starts with a single
+ * character for speed, and only then looks behind, to rule out a text such as `order-1234…`.
+ */
+const UNSAFE_INTEGER = new RegExp(
+  `[-:,[ \\t\\r\\n]${SIXTEEN_DIGITS.source}(?<=[:,[][\\s-]*\\d{16})(?:\\d|(?<=9\\d{15}))`,
+);
 
 /**
  * Like `JSON.parse`, but an integer becomes a `bigint` if a number would change its digits, as in `getJson`.
@@ -42,7 +47,7 @@ function parseExactly(text: string): Parsed {
   // Also rejects an invalid text that the marks would make valid, as in a property name without quotes.
   const parsed = JSON.parse(text);
   if (!SIXTEEN_DIGITS.test(text)) return parsed;
-  return typeof parsed === 'number' || UNSAFE_INTEGER.test(text) ? parseWithBigints(text) : parsed;
+  return typeof parsed === 'number' || UNSAFE_INTEGER.test(text) ? parseWithBigints(text, parsed) : parsed;
 }
 
 function stringifyExactly(value: unknown): string | undefined {
@@ -56,7 +61,7 @@ function stringifyExactly(value: unknown): string | undefined {
   }
 }
 
-function parseWithBigints(text: string): Parsed {
+function parseWithBigints(text: string, rounded: Parsed): Parsed {
   const mark = randomUUID();
   let marked = '';
   let copiedLength = 0;
@@ -65,6 +70,7 @@ function parseWithBigints(text: string): Parsed {
     marked += `${text.slice(copiedLength, offset)}"${mark}${token}"`;
     copiedLength = offset + token.length;
   }
+  if (copiedLength === 0) return rounded;
   const root = [JSON.parse(marked + text.slice(copiedLength))];
   // A reviver would be recursive, and JSON may nest deeper than calls can.
   const containers: Parsed[] = [root];

@@ -35,7 +35,7 @@ describe('raftkv cli in a script', () => {
 
   it('gets hints only in a terminal', async () => {
     const { run } = await serveCluster();
-    expect((await run('cli', 'keys', 'a:*:')).stderr).toBe('none\n');
+    expect((await run('cli', 'keys', '--match', 'a:*:')).stderr).toBe('none\n');
     expect((await run('cli', 'list', '--match', '?:*', '--json')).stderr).toBe('');
     showErrorsInTerminal();
     expect((await run('cli', 'keys', 'a:*')).stderr).toContain('--match');
