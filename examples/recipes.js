@@ -1,5 +1,6 @@
 // The functions that the guides under docs/guides show or call. `store` is the client that `connect` returns.
-import { randomUUID } from 'node:crypto';
+// Copy the whole file, because some of them share helpers.
+import { createHash, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hold, keyPart, lead, lock, parseJson, RaftkvError, stringifyJson } from 'raftkv';
@@ -102,21 +103,118 @@ export async function runEveryPeriod(store, name, { periodMs, ttlSeconds = 10, s
   });
 }
 
-/** @param {RaftkvClient} store @param {string} from @param {string} to @param {number} amount */
+/**
+ * Runs `work` in a transaction of its own, or in the caller's if `store` is one.
+ * @template Result
+ * @param {RaftkvClient | Transaction} store
+ * @param {(transaction: Transaction) => Promise<Result>} work
+ */
+function inTransaction(store, work) {
+  return 'transact' in store ? store.transact(work) : work(store);
+}
+
+/** @param {unknown} error @returns {error is RaftkvError} */
+function isOutOfBounds(error) {
+  return error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS';
+}
+
+/** A negative amount would pass every `min`. @param {string} name @param {number | bigint} amount */
+function checkAmount(name, amount) {
+  if (!(typeof amount === 'bigint' || Number.isSafeInteger(amount)) || amount < 0)
+    throw new RangeError(`${name} must be a non-negative integer`);
+}
+
+/** Without a TTL, markers would fill the store. @param {{ ttlSeconds: number }} options */
+function markerTtlOf(options) {
+  if (!options?.ttlSeconds) throw new RangeError('ttlSeconds must say for how long a request may be repeated');
+  return { ttlSeconds: options.ttlSeconds };
+}
+
+/**
+ * Commits `work` once for this user and idempotency key, and gives every repetition within `ttlSeconds` its result.
+ * @template Result
+ * @param {RaftkvClient | Transaction} store
+ * @param {string} user
+ * @param {string} idempotencyKey
+ * @param {{ ttlSeconds: number }} options
+ * @param {(transaction: Transaction) => Result | Promise<Result>} work
+ * @returns {Promise<Result>}
+ */
+export async function runOnce(store, user, idempotencyKey, options, work) {
+  const marker = `done:${keyPart(user)}:${keyPart(idempotencyKey)}`;
+  const ttl = markerTtlOf(options);
+  return inTransaction(store, async (transaction) => {
+    if ((await transaction.get(marker)) === null) transaction.setJson(marker, { result: await work(transaction) }, ttl);
+    // The first request reads its result back too, because JSON may have changed it.
+    return /** @type {{ result: Result }} */ (await transaction.getJson(marker)).result;
+  });
+}
+
+/**
+ * Returns false if `from` has too little. In the caller's transaction, that fails the commit with OUT_OF_BOUNDS instead.
+ * @param {RaftkvClient | Transaction} store
+ * @param {string} from
+ * @param {string} to
+ * @param {number | bigint} amount
+ */
 export async function transfer(store, from, to, amount) {
-  if (!Number.isSafeInteger(amount) || amount < 0) throw new RangeError('amount must be a non-negative integer');
-  // Two sums of one key would cancel out, whatever the balance.
-  if (from === to) return amount === 0 || BigInt.asIntN(64, BigInt((await store.get(from)) ?? 0)) >= amount;
+  checkAmount('amount', amount);
   try {
-    await store.transact(async (transaction) => {
-      transaction.sum(from, -amount, { min: 0 });
+    await inTransaction(store, async (transaction) => {
+      // Two sums of one key would cancel out, whatever the balance.
+      if (from === to) await transaction.incr(from, -amount, { min: 0 });
+      else transaction.sum(from, -amount, { min: 0 });
       // With a bound, this balance cannot wrap around and turn into a debt.
       transaction.sum(to, amount, { min: 0 });
     });
     return true;
   } catch (error) {
-    if (error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS' && error.key === from) return false;
+    if ('transact' in store && isOutOfBounds(error) && error.key === from) return false;
     throw error;
+  }
+}
+
+/**
+ * Takes `amount` from the counter `account`, once for each `id` within `ttlSeconds`. Returns the balance, or null if it
+ * is too low. charge.py and charge.sh use the same keys.
+ * @param {RaftkvClient} store
+ * @param {string} account
+ * @param {number | bigint} amount
+ * @param {{ id: string | number | bigint, ttlSeconds: number }} options
+ */
+export async function charge(store, account, amount, options) {
+  checkAmount('amount', amount);
+  const ttl = markerTtlOf(options);
+  // An empty or missing id would make every later charge look like a repetition.
+  if (`${options.id ?? ''}` === '' || typeof options.id === 'object') throw new RangeError('id must name the request');
+  // A hash is short, takes any text, and is the same in every language.
+  const marker = `charged:${createHash('sha256').update(`${account} ${options.id}`).digest('hex').slice(0, 32)}`;
+  try {
+    await store.transact(async (transaction) => {
+      if (await transaction.add(marker, `${amount}`, ttl)) transaction.sum(account, -amount, { min: 0 });
+    });
+  } catch (error) {
+    if (isOutOfBounds(error)) return null;
+    throw error;
+  }
+  // Reading it in the transaction would conflict with every other charge.
+  return BigInt.asIntN(64, BigInt((await store.get(account)) ?? 0));
+}
+
+/**
+ * Adds up the counters under a prefix, as of one moment. The pages of a listing would each be from a moment of their own.
+ * @param {RaftkvClient} store
+ * @param {string} prefix
+ */
+export async function totalBalance(store, prefix) {
+  const finished = new AbortController();
+  try {
+    const { items } = await store.followJson(prefix, { signal: finished.signal });
+    let total = 0n;
+    for (const balance of items.values()) total += BigInt.asIntN(64, BigInt(String(balance)));
+    return total;
+  } finally {
+    finished.abort();
   }
 }
 
@@ -133,22 +231,76 @@ export async function saveUser(store, user) {
   });
 }
 
-/** @param {RaftkvClient} store @param {{ id: string, lines: { product: string, count: number }[] }} order */
+/**
+ * Returns false, and changes nothing, if the order exists already. Throws if a product is out of stock. In the caller's
+ * transaction, that fails the commit with OUT_OF_BOUNDS instead.
+ * @param {RaftkvClient | Transaction} store
+ * @param {{ id: string | number | bigint, lines: { product: string, count: number | bigint }[] }} order
+ */
 export async function placeOrder(store, order) {
-  if (order.lines.some(({ count }) => !Number.isSafeInteger(count) || count < 0))
-    throw new RangeError('each count must be a non-negative integer');
+  for (const { count } of order.lines) checkAmount('each count', count);
   /** @param {string} product */
   const stockKey = (product) => `stock:${keyPart(product)}`;
   try {
-    await store.transact(async (transaction) => {
+    return await inTransaction(store, async (transaction) => {
+      if (!(await transaction.add(`order:${keyPart(order.id)}`, stringifyJson(order)))) return false;
       for (const { product, count } of order.lines) transaction.sum(stockKey(product), -count, { min: 0 });
-      transaction.setJson(`order:${keyPart(order.id)}`, order);
+      return true;
     });
   } catch (error) {
-    if (!(error instanceof RaftkvError && error.reason === 'OUT_OF_BOUNDS')) throw error;
+    if (!isOutOfBounds(error)) throw error;
     const line = order.lines.find(({ product }) => stockKey(product) === error.key);
     throw new Error(`there is not enough ${line?.product}`);
   }
+}
+
+/** @typedef {{ name: string, limit: number | bigint, seconds: number }} Quota */
+
+/** @param {Quota} quota @param {string} user @param {string} id */
+const quotaMarkerOf = ({ name }, user, id) => `quota-use:${keyPart(name)}:${keyPart(user)}:${keyPart(id)}`;
+
+/**
+ * Counts `cost` against the user's quota for the current window, once for each `id`. Returns false if too little is left.
+ * @param {RaftkvClient} store
+ * @param {Quota} quota
+ * @param {string} user
+ * @param {string} id
+ * @param {number | bigint} cost
+ */
+export async function useQuota(store, quota, user, id, cost) {
+  checkAmount('cost', cost);
+  if (quota.limit !== Infinity) checkAmount('limit', quota.limit);
+  const period = Math.floor(Date.now() / 1000 / quota.seconds);
+  const key = `quota:${keyPart(quota.name)}:${keyPart(user)}:${period}`;
+  const ttlSeconds = 2 * quota.seconds;
+  try {
+    await store.transact(async (transaction) => {
+      if (await transaction.add(quotaMarkerOf(quota, user, id), `${key} ${cost}`, { ttlSeconds }))
+        transaction.sum(key, cost, { max: quota.limit, ttlSeconds });
+    });
+    return true;
+  } catch (error) {
+    if (isOutOfBounds(error)) return false;
+    throw error;
+  }
+}
+
+/**
+ * Gives back what `useQuota` has counted for `id`: once, and to the window that it was taken from.
+ * @param {RaftkvClient} store
+ * @param {Quota} quota
+ * @param {string} user
+ * @param {string} id
+ */
+export async function refundQuota(store, quota, user, id) {
+  const marker = quotaMarkerOf(quota, user, id);
+  await store.transact(async (transaction) => {
+    const [key, cost = '0'] = (await transaction.get(marker))?.split(' ') ?? [];
+    if (key === undefined) return;
+    transaction.delete(marker);
+    // A decrease leaves an expired counter missing, but adding 0 would create it without a TTL.
+    if (cost !== '0') transaction.sum(key, -BigInt(cost));
+  });
 }
 
 /** @param {RaftkvClient} store @param {string} name @param {string} address */

@@ -7,18 +7,14 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { RaftkvClient, TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 
-/**
- * Runs the code of docs/guides/coming-from-redis.md, and the idempotency keys that it links to, with the built library.
- */
+/** Runs the code of docs/guides/coming-from-redis.md, and the `runOnce` that it links to, with the built library. */
 
 const LIBRARY = new URL('../../dist/library.js', import.meta.url).href;
-const readGuide = (name: string) => readFileSync(new URL(`../../docs/guides/${name}.md`, import.meta.url), 'utf8');
-const idempotencyKeys = readGuide('transactions')
-  .split(/^## /m)
-  .find((text) => text.startsWith('Idempotency keys\n'));
-const page = `${readGuide('coming-from-redis')}\n${idempotencyKeys}`;
+const RECIPES = new URL('../../examples/recipes.js', import.meta.url).href;
+const page = readFileSync(new URL('../../docs/guides/coming-from-redis.md', import.meta.url), 'utf8');
 const blocks = [...page.matchAll(/^```js\n([\s\S]*?)^```$/gm)].map(([, block]) => block);
-const code = `import { connect } from 'raftkv';\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stringify(LIBRARY));
+const imports = `import { connect } from 'raftkv';\nimport { runOnce } from '${RECIPES}';`;
+const code = `${imports}\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stringify(LIBRARY));
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
 const file = join(folder, 'recipes.mjs');
@@ -27,6 +23,7 @@ const { connect, runOnce, withSlot, publish, subscribe, orderKey, take } = await
   rmSync(folder, { recursive: true }),
 );
 
+const DAY = { ttlSeconds: 86_400 };
 const USER_TEXT = `My Report.pdf\r\n${'名'.repeat(300)}`;
 
 let cluster: Cluster;
@@ -75,7 +72,7 @@ describe('idempotency keys', () => {
   const next = (key: string) => async (transaction: TransactionContext) => Number(await transaction.incr(key));
 
   it('apply concurrent duplicates once, and give each the same result', async () => {
-    const results = await concurrently(8, () => runOnce(newClient(), USER_TEXT, USER_TEXT, next('orders')));
+    const results = await concurrently(8, () => runOnce(newClient(), USER_TEXT, USER_TEXT, DAY, next('orders')));
     expect(results).toEqual(Array(8).fill(1));
     expect(await newClient().get('orders')).toBe('1');
   });
@@ -83,17 +80,21 @@ describe('idempotency keys', () => {
   it('keep users apart, and remember work that returns nothing', async () => {
     const store = newClient();
     const work = (transaction: TransactionContext) => transaction.sum('payments', 1);
-    await runOnce(store, 'a:b', 'c', work);
-    await runOnce(store, 'a', 'b:c', work);
-    await runOnce(store, 'a', 'c', work);
-    await runOnce(store, 'a', 'c', work);
+    await runOnce(store, 'a:b', 'c', DAY, work);
+    await runOnce(store, 'a', 'b:c', DAY, work);
+    await runOnce(store, 'a', 'c', DAY, work);
+    await runOnce(store, 'a', 'c', DAY, work);
     expect(await store.get('payments')).toBe('3');
   });
 
   it('apply a retry once, after a crash before or after the commit', async () => {
-    await runUntilCrash("await runOnce(store, 'ada', 'before', (t) => t.incr('before').then(crash));");
-    await runUntilCrash("await runOnce(store, 'ada', 'after', (t) => t.incr('after').then(Number)).then(crash);");
-    for (const key of ['before', 'after']) expect(await runOnce(newClient(), 'ada', key, next(key))).toBe(1);
+    await runUntilCrash(
+      "await runOnce(store, 'ada', 'before', { ttlSeconds: 600 }, (t) => t.incr('before').then(crash));",
+    );
+    await runUntilCrash(
+      "await runOnce(store, 'ada', 'after', { ttlSeconds: 600 }, (t) => t.incr('after').then(Number)).then(crash);",
+    );
+    for (const key of ['before', 'after']) expect(await runOnce(newClient(), 'ada', key, DAY, next(key))).toBe(1);
   });
 });
 

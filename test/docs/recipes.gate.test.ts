@@ -297,7 +297,8 @@ describe('the recipe', () => {
     const shop = connect({ nodes: cluster.addresses, keyPrefix: 'sale:' });
     clients.push(shop);
     await shop.set('stock:tea', '1000000000');
-    const buy = () => recipes.placeOrder(shop, { id: 'last', lines: [{ product: 'tea', count: 1 }] });
+    let orders = 0;
+    const buy = () => recipes.placeOrder(shop, { id: orders++, lines: [{ product: 'tea', count: 1 }] });
     const stop = new AbortController();
     const buyers = Array.from({ length: 8 }, async () => {
       while (!stop.signal.aborted) await buy();

@@ -24,6 +24,7 @@ const NOT_INSTALLED = ['@nestjs/cache-manager', 'cache-manager', 'cacheable', 'g
 /** The functions of examples/recipes.js that the guides call without showing them. */
 const CALLED_RECIPES = [
   'changeCached',
+  'charge',
   'createSession',
   'findServices',
   'followConfig',
@@ -33,10 +34,13 @@ const CALLED_RECIPES = [
   'placeOrder',
   'readCached',
   'readSession',
+  'refundQuota',
   'registerService',
   'runEveryPeriod',
+  'runOnce',
   'saveUser',
   'transfer',
+  'useQuota',
 ];
 
 const DECLARATIONS = `
@@ -50,6 +54,7 @@ const DECLARATIONS = `
   declare const sessions: object, fastifyCookie: object, fastifySession: object;
   declare const app: { register(plugin: object, options?: object): Promise<void> };
   declare function buildReport(date: Date, stock: string | null): Promise<string>;
+  declare function runExport(): Promise<void>;
   declare function onStale(error: unknown): void;
   declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
 

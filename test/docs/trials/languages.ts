@@ -1,0 +1,3 @@
+import type { Table } from './trial.ts';
+
+export const LANGUAGES: Table = {};

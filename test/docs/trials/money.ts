@@ -1,0 +1,297 @@
+/** The trials of the recipes in docs/guides/transactions.md that count money, stock or quota. */
+import { spawnSync } from 'node:child_process';
+import { expect, vi } from 'vitest';
+import { counter, keyPart, type RaftkvClient, type TransactionContext } from '../../../src/library/main.ts';
+import { freezeWallClock } from '../../support/frozen-wall-clock.ts';
+import { hasPython } from '../../support/python.ts';
+import { CHARGERS, type Charge, recipes } from './charges.ts';
+import { LARGE_ID, type Table, type Trials, USER_TEXT } from './trial.ts';
+
+const { runOnce, transfer, placeOrder, totalBalance, useQuota, refundQuota } = recipes;
+
+const INT64_MAX = 2n ** 63n - 1n;
+const MINUTE = { ttlSeconds: 60 };
+const OUT_OF_BOUNDS = { code: 'REQUEST_REFUSED', reason: 'OUT_OF_BOUNDS' };
+const INVALID_AMOUNTS = [-1, -1n, 0.5, Number.NaN, 2 ** 53, '1', undefined];
+const QUOTA = { name: 'exports', limit: 10, seconds: 60 };
+
+const times = <Each>(count: number, make: (i: number) => Each) => Array.from({ length: count }, (_, i) => make(i));
+const valuesOf = async (store: RaftkvClient, prefix: string) =>
+  Object.fromEntries([...(await store.list(prefix))].map(([key, { value }]) => [key, `${value}`]));
+const setAll = (store: RaftkvClient, items: Record<string, unknown>) =>
+  Promise.all(Object.entries(items).map(([key, value]) => store.set(key, `${value}`)));
+const once = (store: RaftkvClient, key: string, work: (transaction: TransactionContext) => unknown) =>
+  runOnce(store, 'ada', key, MINUTE, work);
+const orderOf = (id: unknown, count: unknown, product = 'tea') => ({ id, lines: [{ product, count }] });
+const usedQuota = async (store: RaftkvClient) => Object.values(await valuesOf(store, 'quota:'));
+
+function chargeTrials(language: keyof typeof CHARGERS): Trials {
+  const charge = CHARGERS[language];
+  const THIRTY: Charge = { account: 'account', amount: 30, id: 'first' };
+  return {
+    async repeats(context) {
+      // The repetition must succeed although the balance could not pay for it.
+      await context.store.set('account', '50');
+      const balances = await context.repeat((store) => charge(context, THIRTY, store));
+      expect(new Set(balances)).toEqual(new Set([20n]));
+      expect(await charge(context, { ...THIRTY, id: 'second' })).toBeNull();
+      expect(Object.values(await valuesOf(context.store, ''))).toEqual(['20', '30']);
+    },
+    async expires(context) {
+      await context.store.set('account', '100');
+      await charge(context, THIRTY);
+      // Whether or not the marker ends first, the charge is paid, and its result is the balance.
+      const balance = await charge(context, THIRTY, context.slow(61));
+      expect([70n, 40n]).toContain(balance);
+      expect(await context.store.get('account')).toBe(`${balance}`);
+      context.pass(61);
+      expect(await context.store.list('charged:')).toEqual(new Map());
+      expect(await charge(context, THIRTY)).toBe(BigInt(balance ?? 0) - 30n);
+    },
+    async grows(context) {
+      const count = language === 'node' ? 2000 : 6;
+      await context.store.set('account', `${30 * (count / 2)}`);
+      const balances = await Promise.all(
+        times(count, (i) => charge(context, { ...THIRTY, id: `${i}` }, context.store)),
+      );
+      expect(balances.filter((balance) => balance !== null)).toHaveLength(count / 2);
+      expect(await context.store.get('account')).toBe('0');
+    },
+    async inputs(context) {
+      const { store } = context;
+      await setAll(store, { 'app:-é"': INT64_MAX, 'app:other': 9, victim: 1 });
+      const large = { account: '-é"', amount: INT64_MAX - 5n, id: USER_TEXT, prefix: 'app:' };
+      expect(await charge(context, large)).toBe(5n);
+      expect(await CHARGERS.node(context, large), 'the same keys').toBe(5n);
+      expect(await charge(context, { ...large, account: 'other', amount: 4 }), 'an equal id').toBe(5n);
+      expect(await charge(context, { ...large, amount: 0, id: LARGE_ID })).toBe(5n);
+      await counter(store, 'app:other').add(-35);
+      expect(await charge(context, { ...large, account: 'other' }), 'a repetition in debt').toBe(-30n);
+      expect(await charge(context, { ...large, account: 'other', amount: 1, id: 'new' })).toBeNull();
+      const before = await valuesOf(store, '');
+      const invalid = [{ amount: -1 }, { amount: 0.5 }, { id: '' }, { ttlSeconds: 0 }];
+      for (const change of invalid) await expect(charge(context, { ...THIRTY, ...change })).rejects.toThrow();
+      await charge(context, { ...THIRTY, account: "a' 0\ndelete victim" }).catch(() => {});
+      expect(await valuesOf(store, '')).toEqual(before);
+    },
+  };
+}
+
+export const MONEY: Table = {
+  'examples/recipes.js runOnce': {
+    async repeats({ store, repeat }) {
+      const work = async ({ incr }: TransactionContext) => ({ number: await incr('orders'), date: new Date(0) });
+      for (const result of await repeat((client) => once(client, 'key', work)))
+        expect(result).toEqual({ number: 1, date: '1970-01-01T00:00:00.000Z' });
+      expect(await store.get('orders')).toBe('1');
+    },
+    async expires({ store, slow, pass }) {
+      const work = ({ incr }: TransactionContext) => incr('orders');
+      await once(store, 'key', work);
+      const result = await once(slow(61), 'key', work);
+      expect(await store.get('orders')).toBe(`${result}`);
+      pass(61);
+      expect(await once(store, 'key', work)).toBe(result + 1);
+    },
+    async grows({ store }) {
+      const work = ({ sum }: TransactionContext) => [sum('paid', 1), 'x'.repeat(2 ** 21)];
+      await expect(once(store, 'large', work)).rejects.toMatchObject({ reason: 'TOO_LARGE' });
+      await Promise.all(times(3000, (i) => once(store, `${i % 1500}`, ({ sum }) => sum('paid', 1))));
+      expect(await store.get('paid')).toBe('1500');
+    },
+    async inputs({ store }) {
+      const names = [
+        ['a:b', 'c'],
+        ['a', 'b:c'],
+        ['', ''],
+        [USER_TEXT, USER_TEXT],
+        [USER_TEXT, `${USER_TEXT}.`],
+      ];
+      for (const [i, [user, key]] of names.entries())
+        expect(await runOnce(store, user, key, MINUTE, () => LARGE_ID + BigInt(i))).toBe(LARGE_ID + BigInt(i));
+      const work = vi.fn();
+      await expect(runOnce(store, 'ada', undefined, MINUTE, work)).rejects.toThrow('keyPart');
+      await expect(runOnce(store, 'ada', 'key', work)).rejects.toThrow('ttlSeconds');
+      expect(work).not.toHaveBeenCalled();
+    },
+  },
+
+  'examples/recipes.js transfer': {
+    async repeats({ store, repeat }) {
+      await store.set('account:a', '100');
+      await repeat((client) => once(client, 'pay', (each) => transfer(each, 'account:a', 'account:b', 30)));
+      expect(await valuesOf(store, 'account:')).toEqual({ 'account:a': '70', 'account:b': '30' });
+      const overdraw = () => once(store, 'more', (each) => transfer(each, 'account:a', 'account:b', 80));
+      await expect(overdraw()).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'account:a' });
+      await store.incr('account:a', 10);
+      expect(await overdraw(), 'a refusal leaves no marker').toBe(true);
+      expect(await valuesOf(store, 'account:')).toEqual({ 'account:a': '0', 'account:b': '110' });
+    },
+    async expires({ store, slow }) {
+      await store.set('voucher', '50', MINUTE);
+      const isPaid = await transfer(slow(61), 'voucher', 'shop', 30);
+      expect(await store.get('shop')).toBe(isPaid ? '30' : null);
+    },
+    async grows({ store }) {
+      await store.set('payer', '2000');
+      const payAll = (count: number) =>
+        store.transact((each) => Promise.all(times(count, (i) => transfer(each, 'payer', `payee:${i}`, 1))));
+      await expect(payAll(1500)).rejects.toMatchObject({ reason: 'TOO_LARGE' });
+      await payAll(900);
+      expect([await store.get('payer'), await totalBalance(store, 'payee:')]).toEqual(['1100', 900n]);
+    },
+    async inputs({ store }) {
+      await setAll(store, { a: INT64_MAX, c: 5 });
+      for (const amount of INVALID_AMOUNTS) await expect(transfer(store, 'a', 'b', amount)).rejects.toThrow(RangeError);
+      expect([await transfer(store, 'c', 'c', 5), await transfer(store, 'c', 'c', 6)]).toEqual([true, false]);
+      await expect(once(store, 'self', (each) => transfer(each, 'c', 'c', 6))).rejects.toMatchObject(OUT_OF_BOUNDS);
+      expect(await transfer(store, 'a', 'b', INT64_MAX - 1n)).toBe(true);
+      await expect(transfer(store, 'c', 'b', 2)).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'b' });
+      await expect(transfer(store, 'c', USER_TEXT, 1)).rejects.toThrow('key');
+      expect(await valuesOf(store, '')).toEqual({ a: '1', b: `${INT64_MAX - 1n}`, c: '5' });
+    },
+  },
+
+  'examples/recipes.js placeOrder': {
+    async repeats({ store, repeat }) {
+      await store.set('stock:tea', '3');
+      expect(await repeat((client) => placeOrder(client, orderOf('7', 2)))).toContain(false);
+      await repeat((client) => once(client, 'buy', (each) => placeOrder(each, orderOf('8', 1))));
+      expect(await store.get('stock:tea')).toBe('0');
+      const soldOut = once(store, 'late', (each) => placeOrder(each, orderOf('9', 1)));
+      await expect(soldOut).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'stock:tea' });
+      expect([...(await store.getMany(['order:9', 'done:ada:late']))]).toEqual([]);
+    },
+    async expires({ store, slow }) {
+      // The order itself has no TTL, and outlasts the marker.
+      await store.set('stock:tea', '10');
+      for (const client of [store, slow(61)]) await once(client, 'buy', (each) => placeOrder(each, orderOf('7', 2)));
+      expect(await store.get('stock:tea')).toBe('8');
+    },
+    async grows({ store }) {
+      await Promise.all(times(1200, (i) => store.set(`stock:${i}`, '2')));
+      const lines = times(1200, (i) => ({ product: `${i}`, count: 1 }));
+      await expect(placeOrder(store, { id: 'a', lines })).rejects.toMatchObject({ reason: 'TOO_LARGE' });
+      expect(await placeOrder(store, { id: 'a', lines: lines.slice(300) })).toBe(true);
+      expect(await totalBalance(store, 'stock:')).toBe(1500n);
+    },
+    async inputs({ store }) {
+      const stock = `stock:${keyPart(USER_TEXT)}`;
+      await store.set(stock, `${LARGE_ID}`);
+      for (const count of INVALID_AMOUNTS)
+        await expect(placeOrder(store, orderOf('a', count))).rejects.toThrow(RangeError);
+      const line = { product: USER_TEXT, count: LARGE_ID - 1n };
+      await expect(placeOrder(store, { id: USER_TEXT, lines: [line, line] })).rejects.toThrow('there is not enough');
+      expect(await placeOrder(store, { id: LARGE_ID, lines: [line] })).toBe(true);
+      expect(await placeOrder(store, orderOf(LARGE_ID + 1n, 1, USER_TEXT))).toBe(true);
+      expect(await store.getJson(`order:${LARGE_ID}`)).toEqual({ id: LARGE_ID, lines: [line] });
+      expect(await store.get(stock)).toBe('0');
+    },
+  },
+
+  'examples/recipes.js charge': chargeTrials('node'),
+  'examples/charge.py': { ...chargeTrials('python'), lacks: !hasPython && 'Python' },
+  'examples/charge.sh': {
+    ...chargeTrials('shell'),
+    lacks: spawnSync('openssl', ['version']).status !== 0 && 'openssl',
+  },
+
+  'examples/recipes.js totalBalance': {
+    repeats: 'It only reads.',
+    expires: 'It relies on no TTL.',
+    async grows({ store, newClient }) {
+      await Promise.all(times(1500, (i) => store.set(`account:${i}`, '100')));
+      let isSumming = true;
+      const payer = newClient();
+      // The first and the last key are on different pages of a listing.
+      const paying = times(8, async (i) => {
+        for (let turn = i; isSumming; turn++)
+          await transfer(payer, ...(turn % 2 ? ['account:0', 'account:999'] : ['account:999', 'account:0']), 1 + i);
+      });
+      const totals = new Set();
+      for (let i = 0; i < 20; i++) totals.add(await totalBalance(store, 'account:'));
+      isSumming = false;
+      await Promise.all(paying);
+      expect(totals).toEqual(new Set([150_000n]));
+    },
+    async inputs({ store }) {
+      expect(await totalBalance(store, 'account:')).toBe(0n);
+      await setAll(store, { 'account:a': INT64_MAX, 'account:b': 1234567890123456800n, 'account:padded': '9  ' });
+      await counter(store, 'account:debtor').add(-30);
+      expect(await totalBalance(store, 'account:')).toBe(INT64_MAX + 1234567890123456800n - 21n);
+    },
+  },
+
+  'examples/recipes.js useQuota': {
+    async repeats({ store, repeat }) {
+      freezeWallClock();
+      expect(new Set(await repeat((client) => useQuota(client, QUOTA, 'ada', 'job', 6)))).toEqual(new Set([true]));
+      expect(await useQuota(store, QUOTA, 'ada', 'other', 6)).toBe(false);
+      expect(await usedQuota(store)).toEqual(['6']);
+    },
+    async expires({ store, slow, pass }) {
+      freezeWallClock();
+      await useQuota(store, QUOTA, 'ada', 'first', 4);
+      expect(await useQuota(slow(121), QUOTA, 'ada', 'second', 4)).toBe(true);
+      pass(121);
+      expect(await valuesOf(store, ''), 'nothing is left without a TTL').toEqual({});
+    },
+    async grows({ store }) {
+      freezeWallClock();
+      const answers = await Promise.all(
+        times(2000, (i) => useQuota(store, { ...QUOTA, limit: 1500 }, 'ada', `${i}`, 1)),
+      );
+      expect(answers.filter(Boolean)).toHaveLength(1500);
+    },
+    async inputs({ store }) {
+      freezeWallClock();
+      for (const cost of INVALID_AMOUNTS)
+        await expect(useQuota(store, QUOTA, 'ada', 'a', cost)).rejects.toThrow(RangeError);
+      await expect(useQuota(store, { ...QUOTA, limit: undefined }, 'ada', 'a', 1)).rejects.toThrow(RangeError);
+      expect(await useQuota(store, { ...QUOTA, name: 'unlimited', limit: Infinity }, 'ada', 'a', 99)).toBe(true);
+      const large = { name: USER_TEXT, limit: LARGE_ID, seconds: 60 };
+      expect(await useQuota(store, large, USER_TEXT, USER_TEXT, LARGE_ID)).toBe(true);
+      expect(await useQuota(store, large, USER_TEXT, 'more', 1)).toBe(false);
+      expect(await useQuota(store, large, 'another user', USER_TEXT, LARGE_ID + 1n), 'an equal id').toBe(false);
+    },
+  },
+
+  'examples/recipes.js refundQuota': {
+    async repeats({ store, repeat }) {
+      freezeWallClock();
+      await Promise.all([useQuota(store, QUOTA, 'ada', 'kept', 5), useQuota(store, QUOTA, 'ada', 'failed', 3)]);
+      await repeat((client) => refundQuota(client, QUOTA, 'ada', 'failed'));
+      expect(await usedQuota(store)).toEqual(['5']);
+    },
+    async expires({ store, slow, pass }) {
+      const now = vi.spyOn(Date, 'now').mockReturnValue(0);
+      await useQuota(store, QUOTA, 'ada', 'first', 1);
+      // This marker outlasts the counter by 50 seconds.
+      pass(50);
+      await Promise.all([useQuota(store, QUOTA, 'ada', 'failed', 9), useQuota(store, QUOTA, 'ada', 'free', 0)]);
+      pass(10);
+      now.mockReturnValue(60_000);
+      await useQuota(store, QUOTA, 'ada', 'next', 10);
+      await refundQuota(slow(61), QUOTA, 'ada', 'failed');
+      await refundQuota(store, QUOTA, 'ada', 'free');
+      expect(await useQuota(store, QUOTA, 'ada', 'more', 1), 'the next window gains nothing').toBe(false);
+      pass(121);
+      expect(await valuesOf(store, ''), 'nothing is left without a TTL').toEqual({});
+    },
+    async grows({ store }) {
+      freezeWallClock();
+      const quota = { ...QUOTA, limit: 1500 };
+      await Promise.all(times(1500, (i) => useQuota(store, quota, 'ada', `${i}`, 1)));
+      await Promise.all(times(1200, (i) => refundQuota(store, quota, 'ada', `${i}`)));
+      expect(await usedQuota(store)).toEqual(['300']);
+    },
+    async inputs({ store }) {
+      freezeWallClock();
+      const large = { name: USER_TEXT, limit: INT64_MAX, seconds: 60 };
+      const costs = { kept: 1, free: 0, exact: LARGE_ID, [USER_TEXT]: 1234567890123456800n };
+      for (const [id, cost] of Object.entries(costs)) await useQuota(store, large, USER_TEXT, id, cost);
+      for (const id of ['unknown', 'free', 'exact', USER_TEXT]) await refundQuota(store, large, USER_TEXT, id);
+      expect(await usedQuota(store)).toEqual(['1']);
+    },
+  },
+};
