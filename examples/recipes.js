@@ -17,9 +17,15 @@ export function sessionKey(id) {
   return `session:${keyPart(user)}:${keyPart(token.join(':'))}`;
 }
 
+/** All missing users would otherwise share the sessions of one named `undefined`. @param {string} user */
+function encodeUser(user) {
+  if (user === undefined || typeof user === 'object') throw new RangeError('user must be a name or an id');
+  return encodeURIComponent(user);
+}
+
 /** @param {RaftkvClient} store @param {string} user */
 export async function createSession(store, user) {
-  const id = `${encodeURIComponent(user)}:${randomUUID()}`;
+  const id = `${encodeUser(user)}:${randomUUID()}`;
   await store.setJson(sessionKey(id), { user }, { ttlSeconds: SESSION_SECONDS });
   return id;
 }
@@ -34,15 +40,17 @@ export async function readSession(store, id) {
 
 /** @param {RaftkvClient} store @param {string} user */
 export async function logOutEverywhere(store, user) {
-  return store.deleteAll(`session:${keyPart(encodeURIComponent(user))}:`);
+  return store.deleteAll(`session:${keyPart(encodeUser(user))}:`);
 }
 
 /**
+ * Counts every call, including the repetition of a request. To count each request once, use `useQuota`.
  * @param {RaftkvClient} store
  * @param {string} user
  * @param {{ requests: number, seconds: number, name?: string }} limit
  */
 export async function isAllowed(store, user, { requests, seconds, name = `${requests}` }) {
+  if (!(seconds > 0)) throw new RangeError('seconds must be a positive number');
   const period = Math.floor(Date.now() / 1000 / seconds);
   const key = `requests:${keyPart(name)}:${seconds}:${keyPart(user)}:${period}`;
   const count = await store.incr(key, 1, { ttlSeconds: Math.ceil(2 * seconds) });
@@ -218,15 +226,15 @@ export async function totalBalance(store, prefix) {
   }
 }
 
-/** @param {RaftkvClient} store @param {{ id: string, email: string }} user */
+/** @param {RaftkvClient} store @param {{ id: string | number | bigint, email: string }} user */
 export async function saveUser(store, user) {
   await store.transact(async (transaction) => {
     const owner = await transaction.get(`email:${keyPart(user.email)}`);
-    if (owner !== null && owner !== user.id) throw new Error(`${user.email} belongs to another user`);
+    if (owner !== null && owner !== `${user.id}`) throw new Error(`${user.email} belongs to another user`);
     /** @type {{ email: string } | null} */
     const old = await transaction.getJson(`user:${keyPart(user.id)}`);
     if (old !== null) transaction.delete(`email:${keyPart(old.email)}`);
-    transaction.set(`email:${keyPart(user.email)}`, user.id);
+    transaction.set(`email:${keyPart(user.email)}`, `${user.id}`);
     transaction.setJson(`user:${keyPart(user.id)}`, user);
   });
 }
@@ -305,7 +313,7 @@ export async function refundQuota(store, quota, user, id) {
 
 /** @param {RaftkvClient} store @param {string} name @param {string} address */
 export async function registerService(store, name, address) {
-  return hold(store, `service:${keyPart(name)}:${address}`, address, { ttlSeconds: 10 });
+  return hold(store, `service:${keyPart(name)}:${keyPart(address)}`, address, { ttlSeconds: 10 });
 }
 
 /** @param {RaftkvClient} store @param {string} name @param {AbortSignal} [signal] */
@@ -378,14 +386,23 @@ export async function openNearCache(store, prefix) {
 export async function readCached(store, key, load) {
   const item = await store.getItem(key).catch(console.error);
   if (item === undefined) return load();
-  if (item !== null && item.value.length > 0) return parseJson(item.value.toString());
+  try {
+    if (item !== null && item.value.length > 0) return parseJson(item.value.toString());
+  } catch (error) {
+    console.error(error);
+    return load();
+  }
   // Add an empty placeholder. If the row changes during the load,
   // the placeholder is deleted, and `cas` does not store the stale value.
   if (item === null) await store.add(key, '', { ttlSeconds: 60 }).catch(console.error);
   const placeholder = await store.getItem(key).catch(console.error);
   const value = await load();
   if (!placeholder || value === undefined) return value;
-  await store.cas(key, stringifyJson(value), placeholder.unique, { ttlSeconds: 3600 }).catch(console.error);
+  try {
+    await store.cas(key, stringifyJson(value), placeholder.unique, { ttlSeconds: 3600 });
+  } catch (error) {
+    console.error(error);
+  }
   return value;
 }
 
