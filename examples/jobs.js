@@ -38,6 +38,8 @@ const PARTITIONS = 8;
 const ERROR_PAUSE_MS = 1000;
 /** Keeps the doubling retry delay useful, and a worker's sleep within the range of `setTimeout`. */
 const WAIT_MS_MAX = 3600 * 1000;
+/** About 3,000 years. A job's due time must fit in 15 digits. */
+const DELAY_MS_MAX = 1e14;
 
 const DEFAULTS = {
   /** At most 999. */
@@ -94,7 +96,8 @@ function decode(value) {
  * @param {{ delayMs?: number }} [options]
  */
 export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
-  if (!Number.isFinite(delayMs)) throw new RangeError(`delayMs must be a finite number, not ${delayMs}`);
+  if (!Number.isFinite(delayMs) || delayMs > DELAY_MS_MAX)
+    throw new RangeError(`delayMs must be a finite number of at most ${DELAY_MS_MAX}, not ${delayMs}`);
   const id = `${Date.now()}-${randomUUID()}`;
   // A job without a delay must not wait for a worker whose clock is behind.
   const dueMs = delayMs > 0 ? Date.now() + delayMs : 0;
@@ -120,12 +123,13 @@ export async function* deadJobs(store, queue) {
  * @param {{ key: string }} job
  */
 export async function revive(store, queue, { key }) {
+  if (!key.startsWith(deadPrefix(queue))) throw new RangeError(`${key} is not a dead job of the queue ${queue}`);
   await store.transact(async (transaction) => {
     const value = await transaction.get(key);
     if (value === null) return;
     transaction.delete(key);
     transaction.set(
-      key.replace(deadPrefix(queue), todoPrefix(queue)),
+      todoPrefix(queue) + key.slice(deadPrefix(queue).length),
       encode({ ...decode(value), attempts: 0, dueMs: 0 }),
     );
   });
@@ -143,6 +147,8 @@ export async function revive(store, queue, { key }) {
  */
 export async function work(store, queue, options, handler) {
   const worker = { ...DEFAULTS, ...options, store, queue, handler };
+  if (!(worker.attemptsMax >= 1 && worker.attemptsMax <= 999))
+    throw new RangeError('attemptsMax must be from 1 to 999');
   const failed = new AbortController();
   const stopped = AbortSignal.any([failed.signal, options.signal ?? store.closeSignal]);
   const prefix = `job-workers:${keyPart(queue)}:`;
@@ -268,7 +274,7 @@ function recordAttempt(worker, transact, key) {
     if (job === null || waitMsOf(worker, job) > 0) return null;
     if (job.attempts >= worker.attemptsMax) {
       transaction.delete(key);
-      transaction.set(key.replace(todoPrefix(worker.queue), deadPrefix(worker.queue)), encode(job));
+      transaction.set(deadPrefix(worker.queue) + key.slice(todoPrefix(worker.queue).length), encode(job));
       return null;
     }
     // The jitter separates a job that crashes its worker from the jobs that happened to run beside it.

@@ -27,6 +27,8 @@ await store.add('stock:milk', '100');
 const stock = await store.follow('stock:');
 
 const SESSION_SECONDS = 7 * 24 * 3600;
+/** An order is one transaction, which holds at most 1,000 commands. */
+const CART_ARTICLES_MAX = 500;
 
 const app = express();
 app.get('/', (_request, response) => {
@@ -59,13 +61,16 @@ app.post('/cart/:article', async (request, response) => {
   }
   const visit = sessionOf(request);
   visit.cartKey ??= `cart:${randomUUID()}`;
-  /** @param {Cart | null} cart @returns {Cart} */
-  const addArticle = (cart) =>
-    cart === null || cart.isOrdered
-      ? { id: randomUUID(), articles: [article] }
-      : { ...cart, articles: [...cart.articles, article] };
+  let isFull = false;
+  /** @param {Cart | null} stored @returns {Cart} */
+  const addArticle = (stored) => {
+    const cart = stored === null || stored.isOrdered ? { id: randomUUID(), articles: [] } : stored;
+    isFull = cart.articles.length >= CART_ARTICLES_MAX;
+    return isFull ? cart : { ...cart, articles: [...cart.articles, article] };
+  };
   const { articles } = await store.updateJson(visit.cartKey, addArticle, { ttlSeconds: SESSION_SECONDS });
-  response.json(articles);
+  if (isFull) response.status(409).json({ error: 'the cart is full' });
+  else response.json(articles);
 });
 
 // Behind a proxy, tell Express so, or all visitors share one limit: https://expressjs.com/en/guide/behind-proxies.html
