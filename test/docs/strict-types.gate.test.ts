@@ -53,6 +53,7 @@ const DECLARATIONS = `
   declare const keyv: import('keyv').Keyv;
   declare const sessions: object, fastifyCookie: object, fastifySession: object;
   declare const app: { register(plugin: object, options?: object): Promise<void> };
+  declare function buildInvoice(customer: unknown): object;
   declare function buildReport(date: Date, stock: string | null): Promise<string>;
   declare function runExport(): Promise<void>;
   declare function onStale(error: unknown): void;
