@@ -11,6 +11,8 @@ import { ARRIVALS, newTrialContext, ROOT, slowAt, type Table } from './trial.ts'
 
 const TABLE: Table = { ...MONEY, ...RECIPES, ...GUIDES, ...CACHING, ...LANGUAGES };
 
+const RECIPES_SOURCE = readFileSync(join(ROOT, 'examples/recipes.js'), 'utf8');
+
 const filesIn = (folder: string) => readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`);
 const namesIn = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match.findLast(Boolean));
 
@@ -24,10 +26,10 @@ function recipesIn(file: string): string[] {
   }
   const shown =
     /^(?:export )?(?:async )?(?:function\*?|class|def) (\w+)|^const (\w+) = (?:async )?\(.*\) =>|^# ([\w-]+\.sh)\b/gm;
-  const code = [...text.matchAll(/^```\w.*\n([\s\S]*?)^```$/gm)].map(([, block]) => block).join('\n');
-  const isFromExamples = (name?: string) =>
-    `examples/recipes.js ${name}` in TABLE && code.includes(`export async function ${name}(`);
-  return namesIn(code, shown).flatMap((name) => (isFromExamples(name) ? [] : `${file} ${name}`));
+  const blocks = [...text.matchAll(/^```\w.*\n([\s\S]*?)^```$/gm)].map(([, block = '']) => block);
+  // A block that quotes examples/recipes.js unchanged has its row under that file.
+  const code = blocks.filter((block) => !RECIPES_SOURCE.includes(block)).join('\n');
+  return namesIn(code, shown).map((name) => `${file} ${name}`);
 }
 
 it('every recipe of the examples and the guides has its trials', () => {
