@@ -25,7 +25,7 @@ await tryLock(store, 'lock:report', { ttlSeconds: 10 }, async () => {
 });
 
 try {
-  await store.incr('greeting');
+  await store.incr('cart');
 } catch (error) {
   if (!(error instanceof RaftkvError)) throw error;
   console.log(error.code);

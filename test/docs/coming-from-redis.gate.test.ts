@@ -7,19 +7,19 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { RaftkvClient, TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 
-/** Runs the code of docs/guides/coming-from-redis.md, and the `runOnce` that it links to, with the built library. */
+/** Runs the code of docs/guides/coming-from-redis.md, and the recipes that it links to, with the built library. */
 
 const LIBRARY = new URL('../../dist/library.js', import.meta.url).href;
 const RECIPES = new URL('../../examples/recipes.js', import.meta.url).href;
 const page = readFileSync(new URL('../../docs/guides/coming-from-redis.md', import.meta.url), 'utf8');
 const blocks = [...page.matchAll(/^```js\n([\s\S]*?)^```$/gm)].map(([, block]) => block);
-const imports = `import { connect } from 'raftkv';\nimport { runOnce } from '${RECIPES}';`;
+const imports = `import { connect } from 'raftkv';\nimport { charge, runOnce } from '${RECIPES}';`;
 const code = `${imports}\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stringify(LIBRARY));
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
 const file = join(folder, 'recipes.mjs');
-writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey, take };`);
-const { connect, runOnce, withSlot, publish, subscribe, orderKey, take } = await import(file).finally(() =>
+writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey, charge };`);
+const { connect, runOnce, withSlot, publish, subscribe, orderKey, charge } = await import(file).finally(() =>
   rmSync(folder, { recursive: true }),
 );
 
@@ -62,10 +62,13 @@ it('lists inverted keys newest first', async () => {
 
 it('takes exactly what is left, as the Lua script does', async () => {
   await newClient().set('seats', '3');
-  const results = await concurrently(5, () => take(newClient(), 'seats'));
-  expect(results.sort()).toEqual([0n, 1n, 2n, null, null]);
+  const take = (id: number) => charge(newClient(), 'seats', 1, { id, ...DAY });
+  const results = await concurrently(5, take);
+  expect(results.filter((left) => left !== null)).toHaveLength(3);
+  expect(await newClient().get('seats')).toBe('0');
+  await expect(newClient().incr('seats', -1, { min: 0 })).rejects.toMatchObject({ reason: 'OUT_OF_BOUNDS' });
   await newClient().set('seats', 'many');
-  await expect(take(newClient(), 'seats')).rejects.toMatchObject({ reason: 'NOT_A_NUMBER' });
+  await expect(take(5)).rejects.toMatchObject({ reason: 'NOT_A_NUMBER' });
 });
 
 describe('idempotency keys', () => {
@@ -149,7 +152,7 @@ describe('broadcasting', () => {
     const clients = [newClient(), newClient()];
     const subscribers = clients.map((client) => listen(client, USER_TEXT));
     const texts = Array.from({ length: 200 }, (_, i) => `名 ${i % 150}`).sort();
-    await concurrently(texts.length, (i) => publish(clients[i % clients.length], USER_TEXT, texts[i]));
+    await concurrently(texts.length, (i) => publish(clients[i % clients.length], USER_TEXT, texts[i], i));
     subscribers.push(listen(newClient(), USER_TEXT));
     for (const received of subscribers) expect(await received(texts.length)).toEqual(texts);
   });
@@ -157,20 +160,20 @@ describe('broadcasting', () => {
   it('delivers neither the messages of other channels nor removals', async () => {
     const store = newClient();
     const received = listen(store, 'room');
-    for (const channel of ['room:1', 'rooms', 'room']) await publish(store, channel, channel);
+    for (const channel of ['room:1', 'rooms', 'room']) await publish(store, channel, channel, 1);
     await received(1);
     await store.deleteAll('channel:room:');
-    await publish(store, 'room', '');
+    await publish(store, 'room', '', 2);
     expect(await received(2)).toEqual(['', 'room']);
   });
 
   it('delivers each message once to a subscriber that was disconnected', async () => {
     const publisher = newClient();
     const received = listen(newClient(cluster.addresses.slice(0, 1)), 'news');
-    await publish(publisher, 'news', 'before');
+    await publish(publisher, 'news', 'before', 1);
     await received(1);
     await cluster.kill(1);
-    await publish(publisher, 'news', 'during');
+    await publish(publisher, 'news', 'during', 2);
     await cluster.start(1);
     expect(await received(2)).toEqual(['before', 'during']);
   });

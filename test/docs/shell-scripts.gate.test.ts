@@ -91,11 +91,18 @@ it('starts a standby only after the service has stopped', async () => {
   expect(machine.read('log')).toBe('start\nstop\nstart\n');
 });
 
-it('sells exactly the seats that are left, and does not take a failure for a sell-out', async () => {
+it('sells exactly the seats that are left, and does not take a failure for a sell-out', async ({ skip }) => {
+  skip(spawnSync('openssl', ['version']).status !== 0, 'no openssl on this machine');
+  machine.write('charge.sh', readFileSync(new URL('../../examples/charge.sh', import.meta.url), 'utf8'));
   await machine.run('raftkv cli set seats 2');
-  const results = await Promise.all([1, 2, 3].map(() => machine.run('./buy.sh 2>/dev/null')));
-  expect(results.map((result) => result.join(' ')).sort()).toEqual(['0 0 left\n', '0 1 left\n', '1 sold out\n']);
-  expect(await machine.run('RAFTKV_PASSWORD=wrong ./buy.sh 2>/dev/null')).toEqual([65, '']);
+  const results = await Promise.all([1, 2, 3].map((order) => machine.run(`./buy.sh ${order} 2>/dev/null`)));
+  // The balance is read after the commit, so it can include the other sale.
+  expect(results.map((result) => result.join(' ')).sort()).toEqual([
+    '0 0 left\n',
+    expect.stringMatching(/^0 [01] left\n$/),
+    '1 sold out\n',
+  ]);
+  expect(await machine.run('RAFTKV_PASSWORD=wrong ./buy.sh 4 2>/dev/null')).toEqual([65, '']);
 });
 
 it('reloads after each change', async () => {
@@ -121,8 +128,8 @@ it.runIf(spawnSync('jq', ['--version']).status === 0)(
 it.runIf(spawnSync('jq', ['--version']).status === 0)(
   'appends to any text, and leaves other values alone',
   async () => {
-    await machine.run(`./append.sh dash - && ./append.sh dash - && printf '\\377' | raftkv cli set bytes -`);
-    expect(await machine.run('raftkv cli get dash')).toEqual([0, '-,-']);
+    await machine.run(`./append.sh dash - && ./append.sh dash -- && printf '\\377' | raftkv cli set bytes -`);
+    expect(await machine.run('raftkv cli get dash')).toEqual([0, '-,--']);
     expect(await machine.run('./append.sh bytes a 2>&1')).toEqual([5, expect.stringContaining('not text')]);
     expect((await machine.run('raftkv cli get --json bytes'))[1]).toContain('"value":"/w=="');
   },
