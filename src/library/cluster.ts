@@ -24,9 +24,8 @@ import { type ChildNodes, createChildren } from './children.ts';
 import { reservePorts } from './ports.ts';
 import type { ClusterOptions, LocalCluster } from './types.ts';
 
-/** The ports of all nodes must fit into one block of `ports.ts`. */
 const NODES_MAX = 7;
-const PORTS_PER_NODE = 3;
+const PORTS_PER_NODE = 4;
 const HOST = '127.0.0.1';
 /** The minimum segment size. A node preallocates part of a segment at startup, so this shortens the start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
@@ -74,8 +73,8 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   };
 
   const nodes = Array.from({ length: count }, (_, i) => {
-    const [clientPort = 0, peerPort = 0, adminPort = 0] = block.ports.slice(i * PORTS_PER_NODE);
-    return { id: i + 1, host: HOST, clientPort, peerPort, adminPort };
+    const [clientPort = 0, peerPort = 0, adminPort = 0, httpPort = 0] = block.ports.slice(i * PORTS_PER_NODE);
+    return { id: i + 1, host: HOST, clientPort, peerPort, adminPort, httpPort };
   });
   const addresses = nodes.map(({ clientPort }) => `${HOST}:${clientPort}`);
   const configFile = join(folder, 'cluster.json');
@@ -95,6 +94,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
     await waitForAllVoters(nodes, children);
     return checkMethods<LocalCluster>('cluster', SIGNATURES, {
       addresses,
+      httpAddresses: nodes.map(({ httpPort }) => `${HOST}:${httpPort}`),
       configFile,
       connect(options = {}) {
         if (Object(options).nodes !== undefined)

@@ -1,6 +1,6 @@
 /**
  * Reserves ports for a temporary cluster. A free port chosen by the OS could be taken before the node binds it, so each
- * cluster claims a block of ports instead, and keeps listening on the block's first port as a lock.
+ * cluster claims blocks of ports instead, and keeps listening on each block's first port as a lock.
  *
  * The blocks lie below the default ephemeral port range. If that range is configured to start lower, an outgoing
  * connection can take a reserved port, and the cluster fails to start with PORT_UNAVAILABLE.
@@ -20,7 +20,20 @@ export interface PortBlock {
 
 /** @throws RaftkvError PORT_UNAVAILABLE if all blocks are in use */
 export async function reservePorts(count: number): Promise<PortBlock> {
-  if (count >= PORTS_PER_BLOCK) throw new RangeError(`a block has ${PORTS_PER_BLOCK - 1} ports, not ${count}`);
+  const first = await reserveBlock(Math.min(count, PORTS_PER_BLOCK - 1));
+  if (first.ports.length === count) return first;
+  const rest = await reservePorts(count - first.ports.length).catch((error: unknown) => {
+    first.release();
+    throw error;
+  });
+  const release = () => {
+    first.release();
+    rest.release();
+  };
+  return { ports: [...first.ports, ...rest.ports], release };
+}
+
+async function reserveBlock(count: number): Promise<PortBlock> {
   // Spread concurrent processes over different blocks.
   const start = (process.pid * 7) % PORT_BLOCK_COUNT;
   for (let i = 0; i < PORT_BLOCK_COUNT; i++) {

@@ -56,6 +56,11 @@ export interface LocalCluster {
    * or to any memcached client.
    */
   readonly addresses: readonly string[];
+  /**
+   * Each node's HTTP address, such as `127.0.0.1:20004`, in the same order. `startCluster` always sets it. It is
+   * optional so that a test double can omit it.
+   */
+  readonly httpAddresses?: readonly string[];
   /** The path of its cluster.json, for `raftkv` commands. */
   readonly configFile: string;
   /** Returns a client that is closed together with the cluster. */

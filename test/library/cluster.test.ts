@@ -37,6 +37,14 @@ it('survives a killed leader, restarts it, and cleans up on close', async () => 
   await expect(store.get('k0')).rejects.toMatchObject({ code: 'NOT_DONE' });
 });
 
+it.each([1, 7])('serves HTTP on each of %i nodes', async (nodes) => {
+  const cluster = await startCluster({ nodes });
+  onTestFinished(() => cluster.close());
+  await cluster.connect().set('a', 'x');
+  const read = async (address: string) => (await fetch(`http://${address}/items/a`)).text();
+  expect(await Promise.all([...new Set(cluster.httpAddresses)].map(read))).toEqual(Array(nodes).fill('x'));
+});
+
 it('rejects passwords, with which it could not tell that its nodes are ready', async () => {
   const settings = { authFile: 'users.txt' } as never;
   await expect(startCluster({ settings })).rejects.toMatchObject({ message: expect.stringContaining('passwords') });

@@ -1,4 +1,4 @@
-import { parseJson, type RaftkvClient, stringifyJson } from 'raftkv';
+import { type LocalCluster, parseJson, type RaftkvClient, stringifyJson } from 'raftkv';
 
 /** Uses what this release added to the package: it must compile with every later one. It is never run. */
 export async function markPaid(store: RaftkvClient, key: string): Promise<boolean> {
@@ -12,3 +12,8 @@ export const serializer: { parse: typeof parseJson; stringify: typeof stringifyJ
   parse: (text) => parseJson(`${text}`),
   stringify: () => 'null',
 };
+
+export const httpUrls = (cluster: LocalCluster): string[] =>
+  (cluster.httpAddresses ?? []).map((address) => `http://${address}`);
+
+export const withHttp = (cluster: LocalCluster): LocalCluster => ({ ...cluster, httpAddresses: ['127.0.0.1:15211'] });
