@@ -87,10 +87,12 @@ function clientBundle(operator: OperatorDirectory, { user, password }: Login): F
 
 function applicationFiles({ path, config }: OperatorDirectory, user: string): FileTree {
   const nodes = config.nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort));
+  const httpNodes = config.nodes.flatMap(({ host, httpPort }) => (httpPort ? hostAndPort(host, httpPort) : []));
+  const options = { nodes, user, cluster: config.cluster, ...(httpNodes.length > 0 && { httpNodes }) };
   return {
     // One file, so that a renewal cannot pair a new certificate with an old key.
     'client.pem': Object.values(readFiles(join(path, CERTS_DIRECTORY), ['client.crt', 'client.key'])).join('\n'),
-    'options.json': `${JSON.stringify({ nodes, user }, null, 2)}\n`,
+    'options.json': `${JSON.stringify(options, null, 2)}\n`,
     'options.mjs': `// Options for raftkv's connect(). Each new connection rereads the credentials, so replacing them needs no restart.
 // The raftkv command reads the nodes and the user from options.json instead.
 import { readFileSync } from 'node:fs';

@@ -91,6 +91,17 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     expect(read('clients/app/options.mjs')).toContain('d:11211');
   });
 
+  it('gives applications the HTTP addresses of the nodes that have one', async () => {
+    const options = () => JSON.parse(read('clients/app/options.json'));
+    const config = JSON.parse(read('cluster.json'));
+    const withoutHttp = { nodes: ['a:11211', 'b:11211', 'c:11211'], user: 'app', cluster: config.cluster };
+    expect(options()).toEqual(withoutHttp);
+    for (const node of config.nodes.slice(1)) node.httpPort = 15211;
+    writeFileSync(pathOf('cluster.json'), JSON.stringify(config));
+    await bundle();
+    expect(options()).toEqual({ ...withoutHttp, httpNodes: ['b:15211', 'c:15211'] });
+  });
+
   it("removes the archiver's machine only after the archiver has moved", async () => {
     await bundle('--archiver', 'c');
     expect((await bundle('--archiver', 'c')).stdout).toContain('./push.sh --start c');
