@@ -44,6 +44,7 @@ import time
 import uuid
 from collections import namedtuple
 from contextlib import closing, contextmanager, suppress
+from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import quote
 
@@ -59,6 +60,8 @@ QUEUED_VALUE_BYTES_MAX = 4096
 STREAM_IDLE_SECONDS_MAX = 10
 # Retries wait for a random time up to this, so that clients do not keep colliding.
 RETRY_DELAY_SECONDS_MAX = 0.1
+# A follow() loop whose credentials are rejected retries this often, until they have been replaced.
+REFUSED_RETRY_SECONDS = 1
 # The cluster recognizes a request ID for ten minutes. The last copy needs some of that time to reach a node.
 RESEND_SECONDS_MAX = 540
 # A holder stops trusting its lock early, because its clock may run slower than the cluster's.
@@ -181,16 +184,19 @@ class Store:
         from raftkv import RaftkvError
 
         def buy(name):
-            take_seat = {'op': 'sumdown', 'key': 'seats', 'min': 0}
+            # The order comes first, so that a repeated call finds it even if it took the last seat.
+            add_order = {'op': 'add', 'key': f'order:{name}', 'value': 'paid'}
             try:
-                store.commit([take_seat, {'op': 'add', 'key': f'order:{name}', 'value': 'paid'}])
-                return 'sold'
+                store.commit([add_order, {'op': 'sumdown', 'key': 'seats', 'min': 0}])
             except RaftkvError as error:
-                if error.reason != 'outOfBounds':
+                if error.reason == 'outOfBounds':
+                    return 'sold out'
+                if error.reason != 'notStored':
                     raise
-                return 'sold out'
+            return 'sold'
 
         store.set('seats', '1')
+        print(buy('ada'))  # sold
         print(buy('ada'))  # sold
         print(buy('grace'))  # sold out
 
@@ -211,6 +217,9 @@ class Store:
     def __init__(self, nodes, *, user=None, password='', tls=None, timeout=15, cluster=None):
         """`nodes` lists each node's 'host:httpPort' or URL, and `tls` is an ssl.SSLContext. `timeout` is in seconds.
 
+        `password` can be a function, which is called for each request, and `tls` one that is called for each new
+        connection. Both can then change without a restart. If such a function fails, the call retries as in an outage.
+
         A write that may have been applied is resent for at most nine minutes.
         With `cluster`, a name or id, it skips the nodes of other clusters.
         """
@@ -223,8 +232,33 @@ class Store:
         self._tls, self._timeout, self._cluster = tls, timeout, cluster
         self._pools = {}
         self._has_reached_node = self._has_warned_of_data = False
-        login = base64.b64encode(f'{user}:{password}'.encode()).decode()
-        self._headers = {'Authorization': f'Basic {login}'} if user else {}
+        self._user, self._password = user, password
+
+    @classmethod
+    def from_credentials(cls, directory, *, nodes=None, timeout=15):
+        """Connects with a copy of `clients/USER` from the production setup. `nodes` replaces its HTTP addresses.
+
+        It rereads the password and the certificates, so replacing them needs no restart.
+        """
+        directory = Path(directory).absolute()
+        options = json.loads((directory / 'options.json').read_bytes())
+        if nodes is None and 'httpNodes' not in options:
+            remedy = 'Give the nodes an httpPort in cluster.json, run ./push.sh --restart, and copy it again.'
+            raise RaftkvError('CONFIG_INVALID', f'{directory} has no HTTP addresses. {remedy}')
+
+        def password():
+            return (directory / 'password').read_bytes().decode().rstrip()
+
+        def tls():
+            context = ssl.create_default_context(cafile=directory / 'ca.crt')
+            context.load_cert_chain(directory / 'client.pem')
+            return context
+
+        # An unreadable file fails here, and not in the first call.
+        password(), tls()
+        nodes = options['httpNodes'] if nodes is None else nodes
+        user, cluster = options['user'], options.get('cluster')
+        return cls(nodes, user=user, password=password, tls=tls, timeout=timeout, cluster=cluster)
 
     def get(self, key):
         """Returns an Item, or None."""
@@ -373,7 +407,7 @@ class Store:
         reloads all items. For a large prefix, a port should resume with Last-Event-ID instead.
 
         Logs a warning to the logger `raftkv` after each `timeout` without a response. Raises a RaftkvError for a wrong
-        port, cluster, certificate or password.
+        port, cluster, certificate or password. Once it has yielded, it also waits for new credentials, with warnings.
         """
         previous = None
         while True:
@@ -383,7 +417,9 @@ class Store:
                         previous = dict(items)
                         yield dict(items)
             except RaftkvError as error:
-                if error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
+                if previous is not None and error.code in ('ACCESS_REFUSED', 'TLS_REFUSED'):
+                    time.sleep(REFUSED_RETRY_SECONDS)
+                elif error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
                     raise
                 logging.getLogger('raftkv').warning('still trying to follow %r: %s', prefix, error)
 
@@ -436,9 +472,10 @@ class Store:
         """Sends the request once. The node may hold it for `wait` seconds."""
         connection = None
         try:
+            headers = {**self._login(), **headers}
             with _fork_guard().request():
                 connection = self._reuse_or_connect(node, method)
-                connection.request(method, _with_cluster(path, self._cluster), body, {**self._headers, **headers})
+                connection.request(method, _with_cluster(path, self._cluster), body, headers)
                 if not wait:
                     return self._receive(node, connection, method, path)
             # Waits outside OpenSSL, so that a fork can go ahead.
@@ -452,6 +489,12 @@ class Store:
             if not isinstance(error, NETWORK_ERRORS):
                 raise
             return Response(failure=_network_failure(node, error), is_uncertain=connection is not None)
+
+    def _login(self):
+        if not self._user:
+            return {}
+        login = f'{self._user}:{_load("password", self._password, str)}'
+        return {'Authorization': f'Basic {base64.b64encode(login.encode()).decode()}'}
 
     def _receive(self, node, connection, method, path):
         sock = connection.sock
@@ -499,7 +542,8 @@ class Store:
                 # The other end has closed it. Finding that out by sending a write would leave its outcome unknown.
                 connection.close()
         if self._tls:
-            connection = http.client.HTTPSConnection(node, timeout=NODE_TIMEOUT_SECONDS, context=self._tls)
+            context = _load('tls', self._tls, ssl.SSLContext)
+            connection = http.client.HTTPSConnection(node, timeout=NODE_TIMEOUT_SECONDS, context=context)
         else:
             connection = http.client.HTTPConnection(node, timeout=NODE_TIMEOUT_SECONDS)
         if method != 'GET':
@@ -579,6 +623,19 @@ class Lock:
         self._ended.set()
         # A failed release must not replace the outcome of the work. The lock then expires.
         self._store._send('DELETE', _path(self._key), headers={'If-Match': f'"{self.token}"'})
+
+
+def _load(name, option, expected_type):
+    """A failure counts as a failed connection. Another exception would hide an unknown outcome, or end the renewals."""
+    if not callable(option):
+        return option
+    try:
+        value = option()
+    except Exception as error:
+        raise OSError(f'the {name} function failed: {error}') from error
+    if not isinstance(value, expected_type):
+        raise OSError(f'the {name} function returned {type(value).__name__}, not {expected_type.__name__}')
+    return value
 
 
 def _probe(connection):

@@ -11,7 +11,7 @@ import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from 
 
 function testedBlocks(page: string): string[] {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8');
-  return Array.from(text.matchAll(/^```\w+ tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
+  return Array.from(text.matchAll(/^```sh tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
 }
 
 const [curlLoop = '', purchase = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
@@ -94,10 +94,20 @@ describe.skipIf(!hasCurl)('the retry loop in curl', () => {
   });
 });
 
+/** Returns the number of seats left, or the reason for the refusal. */
+async function buy(order: number): Promise<string> {
+  const { results, reason } = JSON.parse((await run(purchase.replace('1042', `${order}`), httpPorts)).stdout);
+  return results?.at(-1) ?? reason;
+}
+
 it.skipIf(!hasCurl)('the purchase in curl sells exactly the seats that are left', async () => {
   await fetch(`http://127.0.0.1:${httpPorts[0]}/items/seats`, { method: 'PUT', body: '2' });
-  const responses = await Promise.all([1, 2, 3].map(async () => JSON.parse((await run(purchase, httpPorts)).stdout)));
-  expect(responses.map(({ results, reason }) => results?.[0] ?? reason).sort()).toEqual(['0', '1', 'outOfBounds']);
+  expect((await Promise.all([1, 2, 3].map(buy))).sort()).toEqual(['0', '1', 'outOfBounds']);
+});
+
+it.skipIf(!hasCurl).each([1, 2])('the purchase in curl takes one of %i seats for a repeated order', async (seats) => {
+  await fetch(`http://127.0.0.1:${httpPorts[0]}/items/seats`, { method: 'PUT', body: `${seats}` });
+  expect([await buy(10 + seats), await buy(10 + seats)]).toEqual([`${seats - 1}`, 'notStored']);
 });
 
 describe.skipIf(!hasCurl)('the script that claims a job', () => {
