@@ -115,6 +115,20 @@ jobs:
           name: soak
           path: build/soak/nightly
 
+  # The other jobs install pinned versions, so only this one notices a release that breaks a recipe.
+  latest-packages:
+    name: Install lines with today's releases
+    runs-on: ubuntu-latest
+    container: *debian
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/prepare-container
+      - run: npm ci
+      - run: npm run test:latest
+
   audit:
     name: Audit the bundled libraries
     runs-on: ubuntu-latest

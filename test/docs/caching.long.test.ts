@@ -4,14 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
-import {
-  createProject,
-  installedVersion,
-  nitroPackages,
-  PATIENCE_MS,
-  readRecipe,
-  startNitro,
-} from './recipe-project.ts';
+import { createProject, nitroPackages, PATIENCE_MS, readRecipe, startNitro } from './recipe-project.ts';
 
 /**
  * Runs the recipes of docs/guides/caching-and-rate-limiting.md for the libraries that wrap Keyv. Each runs in an empty
@@ -35,7 +28,13 @@ afterAll(() => cluster?.stop());
  * Runs `application`, which exports `result`. It can import the recipe as `recipe.js`, and a copy with another
  * namespace as `other.js`. Both end with `ending`.
  */
-async function run(heading: string, ending: string, application: string, skip: TestContext['skip']): Promise<unknown> {
+async function run(
+  heading: string,
+  ending: string,
+  application: string,
+  skip: TestContext['skip'],
+  otherNamespace = 'other',
+): Promise<unknown> {
   const { packages, code } = readRecipe(heading);
   const folder = await createProject(packages, skip);
   const options = { nodes: cluster.addresses, timeoutMs: PATIENCE_MS, keyPrefix: `${heading}:` };
@@ -45,7 +44,7 @@ async function run(heading: string, ending: string, application: string, skip: T
       export const store = connect(${JSON.stringify(options)});
       export const database = { loads: 0, loadPrice: async () => (database.loads++, ${JSON.stringify(PRICE)}) };`,
     'recipe.js': recipe,
-    'other.js': recipe.replace(/namespace: '\w+'/, "namespace: 'other'"),
+    'other.js': recipe.replace(/namespace: '\w+'/, `namespace: '${otherNamespace}'`),
     'application.js': `import { database, store } from './shared.js';\n${application}`,
     'main.js': `import { result } from './application.js';
       import { store } from './shared.js';
@@ -55,13 +54,26 @@ async function run(heading: string, ending: string, application: string, skip: T
   };
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   const { stdout } = await promisify(execFile)(process.execPath, ['main.js'], { cwd: folder });
-  // What goes wrong with Keyv 6 depends on the calls and options, so a recipe can pass with it by luck.
-  expect.soft(installedVersion(folder, 'keyv'), 'the installed Keyv').toMatch(/^5\./);
   return JSON.parse(stdout);
 }
 
 const load = "() => database.loadPrice('tea')";
 const EXPORT_CACHE_MANAGER = `export { cache }; export const readPrice = () => cache.wrap('coffee', ${load});`;
+
+const CLEAR_KEYV = `
+import { keyv } from './recipe.js';
+import { keyv as other } from './other.js';
+
+for (const each of [keyv, other]) await each.set('2001:db8::1', 'kept', 3_600_000);
+await keyv.clear();
+const [own, ofOther] = await Promise.all([keyv, other].map((each) => each.has('2001:db8::1')));
+export const result = { own, ofOther };
+`;
+
+it('Keyv 6 clears exactly its own items, also if keys and namespaces contain ::', async ({ skip }) => {
+  const result = await run('Keyv', 'export { keyv };', CLEAR_KEYV, skip, 'users::carts');
+  expect(result).toEqual({ own: false, ofOther: true, allExpire: true });
+});
 
 const CACHES = [
   { heading: 'cache-manager', ending: EXPORT_CACHE_MANAGER },

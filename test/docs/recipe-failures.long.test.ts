@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { parsePackage } from './install-lines.ts';
 import {
   type Application,
   CACHING_GUIDE,
@@ -60,12 +61,18 @@ async function startInstances(
   return { patient: await start(code, PATIENCE_MS), impatient: await start(withoutCalls, OUTAGE_TIMEOUT_MS) };
 }
 
-it.for([5, 6])('Keyv %i rejects failed calls, recovers and exits', async (major, context) => {
-  const { patient, impatient } = await startInstances(context, [`keyv@${major}`], readRecipe('Keyv'));
+const READ_USER = findIn(readRecipe('Keyv').code, /^(async function readUser[\s\S]*?^})$/m);
+
+it.for(['Keyv', 'Keyv 5'])('%s rejects failed calls, recovers and exits', async (heading, context) => {
+  const recipe = readRecipe(heading);
+  const code = recipe.code.includes(READ_USER) ? recipe.code : recipe.code + READ_USER;
+  const { patient, impatient } = await startInstances(context, recipe.packages, { code });
   expect.soft(await patient.evaluate(`keyv.set('large', ${TOO_LARGE})`)).toEqual(REFUSED);
   expect(await patient.evaluate("keyv.get('42')")).toEqual({ value: { name: 'Ada' } });
   await patient.evaluate("readUser('7', async () => 'first')");
   expect(await patient.evaluate("readUser('7', async () => 'second')")).toEqual({ value: 'first' });
+  for (const id of ["'users:7'", "'users::7'", "['7', '8']"])
+    expect(await patient.evaluate(`readUser(${id}, async () => 'other')`), id).toEqual({ value: 'other' });
   await duringOutage(cluster, async () => {
     for (const call of ["get('42')", "set('43', 'Grace')", "delete('42')", "deleteMany(['42'])", 'clear()'])
       expect.soft(await impatient.evaluate(`keyv.${call}`), call).toEqual(UNAVAILABLE);
@@ -109,8 +116,8 @@ it.for(CACHES)(
     const readLarge = `cache.${read}('large', async () => ${TOO_LARGE}).then((text) => text.length)`;
     expect(await patient.evaluate(`Promise.all([${readLarge}, ${readTea}])`)).toEqual({ value: [2 ** 20, 5] });
     expect(await patient.evaluate("cache.get('tea')")).toEqual({ value: 5 });
-    await patient.evaluate("cache.set('row', { id: 1n })");
-    await patient.expectLogged(/BigInt/);
+    await patient.evaluate("cache.set('row', { get id() { throw new Error('cannot be serialized'); } })");
+    await patient.expectLogged(/cannot be serialized/);
     await duringOutage(cluster, async () => {
       expect.soft(await impatient.evaluate(readTea)).toEqual({ value: 5 });
       for (const call of invalidations)
@@ -141,7 +148,7 @@ const origin = createServer(({ url }, response) => {
 await once(origin.listen(0, '127.0.0.1'), 'listening');
 const lengthOf = (path) =>
   http('http://127.0.0.1:' + origin.address().port + path).then(({ body }) => body.length, (error) => error.name);
-const invalidator = new Keyv({ store: keyvStore(store), namespace: keyv.namespace, throwOnErrors: true });
+const invalidator = ${findIn(CACHING_GUIDE, /on another: `(.*?)`/)};
 `;
 
 it('got logs cache errors, fails no request for them, and exits', async (context) => {
@@ -168,7 +175,8 @@ it('got logs cache errors, fails no request for them, and exits', async (context
 });
 
 it('unstorage rejects failed calls, recovers and exits', async (context) => {
-  const { patient, impatient } = await startInstances(context, ['unstorage'], readRecipe('unstorage and Nitro'));
+  const recipe = readRecipe('unstorage and Nitro');
+  const { patient, impatient } = await startInstances(context, recipe.packages, recipe);
   expect(await patient.evaluate(`storage.setItem('large', ${TOO_LARGE})`)).toEqual(REFUSED);
   expect(await patient.evaluate('storage.getKeys()')).toEqual({ value: ['pages:home'] });
   await patient.evaluate('storage.watch(() => {})');
@@ -191,7 +199,7 @@ const NITRO_ROUTES = {
 it.for([2, 3] as const)('Nitro %i fails only the requests whose calls fail, and exits', async (major, context) => {
   const packages = nitroPackages(major);
   const folder = await createProject(packages, context.skip);
-  expect(installedVersion(folder, packages[0] ?? '')).toMatch(new RegExp(`^${major}\\.`));
+  expect(installedVersion(folder, parsePackage(packages[0] ?? '').name)).toMatch(new RegExp(`^${major}\\.`));
   const serve = (timeoutMs: number) => startNitro(folder, major, NITRO_ROUTES, clientOptions(context, timeoutMs));
   const patient = await serve(PATIENCE_MS);
   const responses = await Promise.all(['/large', '/set'].map(patient.send));
@@ -225,8 +233,9 @@ async function startServers(...args: Parameters<typeof startInstances>) {
 }
 
 it("Express's rate limiter admits no request in an outage, recovers and exits", async (context) => {
-  const { patient, impatient } = await startServers(context, ['express', 'express-rate-limit'], {
-    code: `${readRecipe('Rate limiting with Express').code}\napp.get('/', (req, res) => res.send('ok'));\n${LISTEN}`,
+  const { packages, code } = readRecipe('Rate limiting with Express');
+  const { patient, impatient } = await startServers(context, packages, {
+    code: `${code}\napp.get('/', (req, res) => res.send('ok'));\n${LISTEN}`,
     shutdown: STOP_SERVER + shutdownOf(CACHING_GUIDE),
   });
   expect(await patient.send('/')).toMatchObject({ status: 200 });
@@ -321,7 +330,7 @@ it('the recipes without a framework report an outage or fall back, and exit', as
   await impatient.expectExitAfterSigterm();
 });
 
-it.for(['cache-manager', 'NestJS', 'cacheable', 'got'])(
+it.for(['Keyv', 'cache-manager', 'NestJS', 'cacheable', 'got'])(
   'the recipe for %s compiles under strict TypeScript',
   async (heading, { skip }) => {
     const { packages, code } = readRecipe(heading);

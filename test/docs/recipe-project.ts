@@ -8,8 +8,9 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, type TestContext } from 'vitest';
 import { reservePorts } from '../../src/library/ports.ts';
 import type { Cluster } from '../support/cluster.ts';
-import { installPackages } from '../support/install-packages.ts';
+import { installPackages, USES_LATEST_PACKAGES } from '../support/install-packages.ts';
 import { writeFile } from './framework-project.ts';
+import { pinnedVersionOf } from './install-lines.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 
@@ -48,7 +49,8 @@ export function readRecipe(heading: string, guide = CACHING_GUIDE): { packages: 
 export async function createProject(packages: readonly string[], skip: TestContext['skip']): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  skip(!(await installPackages(folder, packages, { type: 'module' })), `npm cannot install ${packages[0]} here`);
+  const versions = USES_LATEST_PACKAGES ? packages : packages.map((text) => pinnedVersionOf(text) ?? text);
+  skip(!(await installPackages(folder, versions, { type: 'module' })), `npm cannot install ${packages[0]} here`);
   for (const name of ['package.json', 'dist'])
     cpSync(join(ROOT, name), join(folder, 'node_modules/raftkv', name), { recursive: true });
   return folder;

@@ -18,7 +18,10 @@ export function npmEnvironment(): NodeJS.ProcessEnv {
  * Pins indirect dependencies, which exact versions leave floating: npm ignores whatever was published later. Move this
  * date when a test needs a newer package.
  */
-const PUBLISHED_BEFORE = '2026-12-31';
+const PUBLISHED_BEFORE = '2027-01-08';
+
+/** Whether to install what a user would get today. Only `npm run test:latest` does. */
+export const USES_LATEST_PACKAGES = process.env['LATEST_PACKAGES'] === '1';
 
 /**
  * Makes `folder` a project with packages that are not dev dependencies. If npm cannot install them, it returns false,
@@ -26,7 +29,8 @@ const PUBLISHED_BEFORE = '2026-12-31';
  */
 export async function installPackages(folder: string, packages: readonly string[], manifest = {}): Promise<boolean> {
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
-  const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', `--before=${PUBLISHED_BEFORE}`, ...packages];
+  const age = USES_LATEST_PACKAGES ? '--prefer-online' : `--before=${PUBLISHED_BEFORE}`;
+  const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', age, ...packages];
   try {
     await promisify(execFile)('npm', argv, { cwd: folder, env: npmEnvironment() });
     return true;
