@@ -1,5 +1,5 @@
 // A web shop whose processes share sessions, rate limits, stock and background jobs. Start as many as you like, on
-// different ports: `npm start`, then `npm install express express-session express-rate-limit` and
+// different ports: `npm start`, then `npm install express@5 express-session@1 express-rate-limit@8` and
 // `node examples/shop.js 8080`.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
