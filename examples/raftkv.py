@@ -155,7 +155,7 @@ class RaftkvError(Exception):
     - ACCESS_REFUSED: the password is missing, wrong or ends in a newline, or the user lacks a permission.
     """
 
-    request_id = operations = None
+    request_id = operations = status = None
 
     def __init__(self, code, message, reason=None, operation=None):
         super().__init__(f'{code}: {message}')
@@ -408,6 +408,7 @@ class Store:
 
         Logs a warning to the logger `raftkv` after each `timeout` without a response. Raises a RaftkvError for a wrong
         port, cluster, certificate or password. Once it has yielded, it also waits for new credentials, with warnings.
+        A withdrawn permission always raises.
         """
         previous = None
         while True:
@@ -417,7 +418,8 @@ class Store:
                         previous = dict(items)
                         yield dict(items)
             except RaftkvError as error:
-                if previous is not None and error.code in ('ACCESS_REFUSED', 'TLS_REFUSED'):
+                # 403 is a missing permission, for which new credentials are no remedy.
+                if previous is not None and error.code in ('ACCESS_REFUSED', 'TLS_REFUSED') and error.status != 403:
                     time.sleep(REFUSED_RETRY_SECONDS)
                 elif error.code != 'NOT_DONE' or error.reason == 'NOT_HTTP':
                     raise
@@ -789,6 +791,7 @@ def _error(response, operations=()):
         details = json.loads(response.body)
         failed = operations[details['operation'] - 1] if operations and details['code'] == 'NOT_COMMITTED' else None
         error = RaftkvError(details['code'], f'{details["error"]}. {details["remedy"]}', details.get('reason'), failed)
+        error.status = response.status
     if not response.is_uncertain or response.status in FINAL_ERRORS:
         return error
     message = f'the write may have taken effect, or may still do so ({str(error).removeprefix("NOT_DONE: ")})'

@@ -17,9 +17,19 @@ export function sessionKey(id) {
   return `session:${keyPart(user)}:${keyPart(token.join(':'))}`;
 }
 
-/** All missing users would otherwise share the sessions of one named `undefined`. @param {string} user */
+/**
+ * All callers without an id would otherwise share one, such as `undefined`. An object passes if it prints as an id.
+ * @param {string} name
+ * @param {unknown} id
+ */
+function checkId(name, id) {
+  if (Array.isArray(id) || ['', '[object Object]'].includes(String(id ?? '')))
+    throw new RangeError(`${name} must be a name or an id`);
+}
+
+/** @param {string} user */
 function encodeUser(user) {
-  if (user === undefined || typeof user === 'object') throw new RangeError('user must be a name or an id');
+  if (user !== '') checkId('user', user);
   return encodeURIComponent(user);
 }
 
@@ -141,7 +151,7 @@ function markerTtlOf(options) {
 /**
  * Commits `work` once for this user and idempotency key, and gives every repetition within `ttlSeconds` its result.
  * @template Result
- * @param {RaftkvClient | Transaction} store
+ * @param {RaftkvClient} store
  * @param {string} user
  * @param {string} idempotencyKey
  * @param {{ ttlSeconds: number }} options
@@ -149,9 +159,10 @@ function markerTtlOf(options) {
  * @returns {Promise<Result>}
  */
 export async function runOnce(store, user, idempotencyKey, options, work) {
+  checkId('idempotencyKey', idempotencyKey);
   const marker = `done:${keyPart(user)}:${keyPart(idempotencyKey)}`;
   const ttl = markerTtlOf(options);
-  return inTransaction(store, async (transaction) => {
+  return store.transact(async (transaction) => {
     if ((await transaction.get(marker)) === null) transaction.setJson(marker, { result: await work(transaction) }, ttl);
     // The first request reads its result back too, because JSON may have changed it.
     return /** @type {{ result: Result }} */ (await transaction.getJson(marker)).result;
@@ -169,6 +180,8 @@ export async function transfer(store, from, to, amount) {
   checkAmount('amount', amount);
   try {
     await inTransaction(store, async (transaction) => {
+      // Changes nothing, but rejects an invalid key before any money is taken.
+      transaction.sum(to, -0);
       // Two sums of one key would cancel out, whatever the balance.
       if (from === to) await transaction.incr(from, -amount, { min: 0 });
       else transaction.sum(from, -amount, { min: 0 });
@@ -193,8 +206,7 @@ export async function transfer(store, from, to, amount) {
 export async function charge(store, account, amount, options) {
   checkAmount('amount', amount);
   const ttl = markerTtlOf(options);
-  // An empty or missing id would make every later charge look like a repetition.
-  if (`${options.id ?? ''}` === '' || typeof options.id === 'object') throw new RangeError('id must name the request');
+  checkId('id', options.id);
   // A hash is short, takes any text, and is the same in every language.
   const marker = `charged:${createHash('sha256').update(`${account} ${options.id}`).digest('hex').slice(0, 32)}`;
   try {
@@ -246,18 +258,19 @@ export async function saveUser(store, user) {
  * @param {{ id: string | number | bigint, lines: { product: string, count: number | bigint }[] }} order
  */
 export async function placeOrder(store, order) {
+  checkId('order.id', order.id);
   for (const { count } of order.lines) checkAmount('each count', count);
-  /** @param {string} product */
-  const stockKey = (product) => `stock:${keyPart(product)}`;
+  // An invalid product must throw before the first write.
+  const lines = order.lines.map((line) => ({ ...line, key: `stock:${keyPart(line.product)}` }));
   try {
     return await inTransaction(store, async (transaction) => {
       if (!(await transaction.add(`order:${keyPart(order.id)}`, stringifyJson(order)))) return false;
-      for (const { product, count } of order.lines) transaction.sum(stockKey(product), -count, { min: 0 });
+      for (const { key, count } of lines) transaction.sum(key, -count, { min: 0 });
       return true;
     });
   } catch (error) {
     if (!isOutOfBounds(error)) throw error;
-    const line = order.lines.find(({ product }) => stockKey(product) === error.key);
+    const line = lines.find(({ key }) => key === error.key);
     throw new Error(`there is not enough ${line?.product}`);
   }
 }
@@ -276,6 +289,7 @@ const quotaMarkerOf = ({ name }, user, id) => `quota-use:${keyPart(name)}:${keyP
  * @param {number | bigint} cost
  */
 export async function useQuota(store, quota, user, id, cost) {
+  checkId('id', id);
   checkAmount('cost', cost);
   if (quota.limit !== Infinity) checkAmount('limit', quota.limit);
   const period = Math.floor(Date.now() / 1000 / quota.seconds);

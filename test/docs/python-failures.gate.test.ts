@@ -291,6 +291,17 @@ print(time.monotonic() - started_at >= 3600, max(times[-1] - times[0] for times 
     expect(lines).toEqual([expect.stringMatching(/^NOT_DONE/), 'True True']);
   });
 
+  it('ends a running follow when its permission is withdrawn', async () => {
+    const lines = await python(`
+denying = Store([serve(403, b'{"code":"ACCESS_REFUSED","error":"denied","remedy":"Ask"}')], timeout=120)
+streams = iter([lambda prefix: [{}], denying._snapshots])
+denying._snapshots = lambda prefix: next(streams)(prefix)
+following = denying.follow('a')
+report(lambda: next(following))
+report(lambda: next(following))`);
+    expect(lines).toEqual(['{}', 'ACCESS_REFUSED: denied. Ask']);
+  });
+
   it('commits no operations, only checks, or the operations of a generator', async () => {
     const lines = await python(`
 print(store.commit([]), store.transact([], lambda: []), store.transact(['unset'], lambda _: []))

@@ -202,6 +202,12 @@ describe('the recipe', () => {
     expect(await counter(store, 'orders').total()).toBe(60n);
   });
 
+  it('for sessions accepts an id object, as database drivers return', async () => {
+    const user = { toString: () => '507f1f77' };
+    await recipes.createSession(store, user);
+    expect(await recipes.logOutEverywhere(store, user)).toBe(1);
+  });
+
   it('for logging out ends all sessions of a user, and of no other', async () => {
     const sessions = await Promise.all(['ada', 'ada', 'ada:b'].map((user) => recipes.createSession(store, user)));
     expect(await recipes.logOutEverywhere(store, 'ada')).toBeGreaterThanOrEqual(2);

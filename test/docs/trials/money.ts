@@ -103,14 +103,15 @@ export const MONEY: Table = {
       const names = [
         ['a:b', 'c'],
         ['a', 'b:c'],
-        ['', ''],
+        ['', 'c'],
         [USER_TEXT, USER_TEXT],
         [USER_TEXT, `${USER_TEXT}.`],
       ];
       for (const [i, [user, key]] of names.entries())
         expect(await runOnce(store, user, key, MINUTE, () => LARGE_ID + BigInt(i))).toBe(LARGE_ID + BigInt(i));
       const work = vi.fn();
-      await expect(runOnce(store, 'ada', undefined, MINUTE, work)).rejects.toThrow('keyPart');
+      for (const key of [undefined, '', {}])
+        await expect(runOnce(store, 'ada', key, MINUTE, work)).rejects.toThrow(RangeError);
       await expect(runOnce(store, 'ada', 'key', work)).rejects.toThrow('ttlSeconds');
       expect(work).not.toHaveBeenCalled();
     },
@@ -147,7 +148,8 @@ export const MONEY: Table = {
       await expect(once(store, 'self', (each) => transfer(each, 'c', 'c', 6))).rejects.toMatchObject(OUT_OF_BOUNDS);
       expect(await transfer(store, 'a', 'b', INT64_MAX - 1n)).toBe(true);
       await expect(transfer(store, 'c', 'b', 2)).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'b' });
-      await expect(transfer(store, 'c', USER_TEXT, 1)).rejects.toThrow('key');
+      // The caller's transaction commits although the transfer has thrown.
+      await store.transact((each) => expect(transfer(each, 'c', USER_TEXT, 1)).rejects.toThrow('key'));
       expect(await valuesOf(store, '')).toEqual({ a: '1', b: `${INT64_MAX - 1n}`, c: '5' });
     },
   },
@@ -181,6 +183,9 @@ export const MONEY: Table = {
       for (const count of INVALID_AMOUNTS)
         await expect(placeOrder(store, orderOf('a', count))).rejects.toThrow(RangeError);
       const line = { product: USER_TEXT, count: LARGE_ID - 1n };
+      await expect(placeOrder(store, { id: '', lines: [line] })).rejects.toThrow(RangeError);
+      const unnamed = { id: LARGE_ID, lines: [line, { count: 1 }] };
+      await store.transact((each) => expect(placeOrder(each, unnamed)).rejects.toThrow('keyPart'));
       await expect(placeOrder(store, { id: USER_TEXT, lines: [line, line] })).rejects.toThrow('there is not enough');
       expect(await placeOrder(store, { id: LARGE_ID, lines: [line] })).toBe(true);
       expect(await placeOrder(store, orderOf(LARGE_ID + 1n, 1, USER_TEXT))).toBe(true);
@@ -249,6 +254,7 @@ export const MONEY: Table = {
         await expect(useQuota(store, QUOTA, 'ada', 'a', cost)).rejects.toThrow(RangeError);
       await expect(useQuota(store, { ...QUOTA, limit: undefined }, 'ada', 'a', 1)).rejects.toThrow(RangeError);
       expect(await useQuota(store, { ...QUOTA, name: 'unlimited', limit: Infinity }, 'ada', 'a', 99)).toBe(true);
+      await expect(useQuota(store, QUOTA, 'ada', '', 1)).rejects.toThrow(RangeError);
       const large = { name: USER_TEXT, limit: LARGE_ID, seconds: 60 };
       expect(await useQuota(store, large, USER_TEXT, USER_TEXT, LARGE_ID)).toBe(true);
       expect(await useQuota(store, large, USER_TEXT, 'more', 1)).toBe(false);
