@@ -103,7 +103,10 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   /** The time left of a session that ends at its stored date, whatever its TTL. Null for any other session. */
   const fixedMsLeft = (stored: SessionData) => (expiresWithCookie && isFastify(stored) ? cookieMsLeft(stored) : null);
   const hasEnded = (stored: SessionData) => (fixedMsLeft(stored) ?? Number.POSITIVE_INFINITY) <= 0;
-  /** Includes a session past its stored date that a slow request may still save, or "log out everywhere" would miss it. */
+  /**
+   * Includes a session past its stored date that a slow request may still save. Otherwise, "log out everywhere" would
+   * miss it.
+   */
   const load = async (item: Item) => {
     const data = await parse(item);
     if (fixedMsLeft(data) !== null) return itemEndMsOf(data, item) > Date.now() ? data : null;

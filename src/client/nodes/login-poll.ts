@@ -3,7 +3,9 @@
  * `authFile`, so the others are asked, all at once (docs/internals/design/client.md, "A refused login").
  */
 
-/** A node that `accepts` may be cut off, and unaware of a withdrawal. One that `serves` is in contact with the cluster. */
+/**
+ * A node that `accepts` may be cut off, and unaware of a withdrawal. One that `serves` is in contact with the cluster.
+ */
 export type LoginAnswer = 'refuses' | 'fails' | 'accepts' | 'serves';
 
 export interface LoginPoll<Node> {
