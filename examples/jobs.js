@@ -30,18 +30,22 @@ import { hold, keyPart, lead, parseJson, stringifyJson } from 'raftkv';
 const LABEL = `${hostname()} pid ${process.pid}`;
 
 /**
- * How many jobs of a queue run at once, in all workers together. Workers lock whole partitions, because most claims
- * would conflict if they raced for the oldest job. Lower it only while the queue is empty.
+ * How many workers can share a queue. Workers lock whole partitions, because most claims would conflict if they raced
+ * for the oldest job. Stored keys contain the partition, and a worker never sees a job in a partition that it does not
+ * know. So raise this in every worker before any producer, and lower it only while the queue is empty. To run more jobs
+ * at once, use `jobsPerPartition` instead.
  */
 const PARTITIONS = 8;
 /** How long a worker waits after a request to the cluster has failed. */
 const ERROR_PAUSE_MS = 1000;
-/** Keeps the doubling retry delay useful, and a worker's sleep within the range of `setTimeout`. */
+/** Keeps the doubling retry delay useful, and a job's timer within the range of `setTimeout`. */
 const WAIT_MS_MAX = 3600 * 1000;
 /** About 3,000 years. A job's due time must fit in 15 digits. */
 const DELAY_MS_MAX = 1e14;
 
 const DEFAULTS = {
+  /** How many jobs run at once in each of the worker's partitions. You can change it at any time. */
+  jobsPerPartition: 1,
   /** At most 999. */
   attemptsMax: 8,
   /** The time from the start of the first attempt to the second, at least. It doubles with each attempt. */
@@ -149,6 +153,8 @@ export async function work(store, queue, options, handler) {
   const worker = { ...DEFAULTS, ...options, store, queue, handler };
   if (!(worker.attemptsMax >= 1 && worker.attemptsMax <= 999))
     throw new RangeError('attemptsMax must be from 1 to 999');
+  if (!(Number.isInteger(worker.jobsPerPartition) && worker.jobsPerPartition >= 1))
+    throw new RangeError('jobsPerPartition must be a whole number of at least 1');
   const failed = new AbortController();
   const stopped = AbortSignal.any([failed.signal, options.signal ?? store.closeSignal]);
   const prefix = `job-workers:${keyPart(queue)}:`;
@@ -196,7 +202,7 @@ export async function work(store, queue, options, handler) {
 }
 
 /**
- * Runs the partition's jobs one at a time, whenever this worker holds its lock.
+ * Runs the partition's jobs whenever this worker holds its lock.
  * @param {Worker} worker
  * @param {number} partition
  * @param {AbortSignal} unassigned
@@ -207,8 +213,7 @@ async function runPartition(worker, partition, unassigned) {
   await lead(store, lockKey, { ttlSeconds, value: LABEL, signal: unassigned }, async ({ transact, signal }) => {
     while (!signal.aborted) {
       try {
-        for await (const key of dueKeys(worker, `${todoPrefix(queue)}${partition}:`, signal))
-          await runJob(worker, transact, key);
+        await runDueJobs(worker, transact, `${todoPrefix(queue)}${partition}:`, signal);
       } catch (error) {
         if (!signal.aborted) onError(error);
         await pause(ERROR_PAUSE_MS, signal);
@@ -227,36 +232,70 @@ function waitMsOf(worker, job) {
 }
 
 /**
- * Yields the keys of due jobs, oldest first, until `signal` aborts. It reads a mirror, and so never polls. Each pass
- * starts from the beginning: a cursor would skip a job that commits after one with a later id.
+ * Runs the jobs under `prefix` as they become due, until `signal` aborts. It reads a mirror, and so never polls. It
+ * looks at a job only when the job changes or its timer fires, so the jobs that wait do not slow down the others.
  * @param {Worker} worker
+ * @param {Transact} transact
  * @param {string} prefix
  * @param {AbortSignal} signal
  */
-async function* dueKeys(worker, prefix, signal) {
-  const ended = new AbortController();
-  try {
-    const mirror = await worker.store.follow(prefix, { signal: AbortSignal.any([signal, ended.signal]) });
-    const changes = mirror[Symbol.asyncIterator]();
-    /** @type {Promise<void> | null} */
-    let changed = null;
-    while (!signal.aborted) {
-      // Without this, a mirror that lags would offer finished jobs again and again.
-      await mirror.current();
-      const jobs = [...mirror.items].map(([key, { value }]) => ({ key, waitMs: waitMsOf(worker, decode(value)) }));
-      const due = jobs.filter(({ waitMs }) => waitMs <= 0).map(({ key }) => key);
-      for (const key of due.sort()) if (!signal.aborted) yield key;
-      if (due.length > 0) continue;
+async function runDueJobs(worker, transact, prefix, signal) {
+  const failed = new AbortController();
+  const stopped = AbortSignal.any([signal, failed.signal]);
+  const mirror = await worker.store.follow(prefix, { signal: stopped });
+  // Each job is in one of these three.
+  /** @type {Map<string, NodeJS.Timeout>} */
+  const delayed = new Map();
+  /** @type {Set<string>} */
+  const due = new Set();
+  /** @type {Map<string, Promise<void>>} */
+  const running = new Map();
+  // A new iterator for each job would have to step over the gaps that the earlier jobs have left in the set.
+  const oldestDue = due.values();
 
-      const sleepMs = jobs.reduce((least, { waitMs }) => Math.min(least, waitMs), WAIT_MS_MAX);
-      const woken = new AbortController();
-      changed ??= changes.next().then(() => {
-        changed = null;
-      });
-      await Promise.race([changed, pause(sleepMs, woken.signal)]).finally(() => woken.abort());
+  /** @param {string} key */
+  function schedule(key) {
+    clearTimeout(delayed.get(key));
+    delayed.delete(key);
+    due.delete(key);
+    const item = mirror.items.get(key);
+    if (item !== undefined && !running.has(key)) {
+      const waitMs = waitMsOf(worker, decode(item.value));
+      if (waitMs > 0) delayed.set(key, setTimeout(schedule, Math.min(waitMs, WAIT_MS_MAX), key));
+      else due.add(key);
     }
+    while (due.size > 0 && running.size < worker.jobsPerPartition && !stopped.aborted) {
+      const next = /** @type {string} */ (oldestDue.next().value);
+      due.delete(next);
+      running.set(
+        next,
+        run(next).catch((error) => failed.abort(error)),
+      );
+    }
+  }
+
+  /** @param {string} key */
+  async function run(key) {
+    try {
+      await runJob(worker, transact, key);
+      // Without this, a mirror that lags would offer a finished job again and again.
+      if (mirror.items.has(key)) await mirror.current();
+    } catch (error) {
+      if (!stopped.aborted) worker.onError(error);
+      await pause(ERROR_PAUSE_MS, stopped);
+    }
+    running.delete(key);
+    schedule(key);
+  }
+
+  try {
+    for await (const changes of mirror) for (const key of [...changes.keys()].sort()) schedule(key);
+    if (mirror.status === 'denied') throw mirror.lastError;
+    failed.signal.throwIfAborted();
   } finally {
-    ended.abort();
+    failed.abort();
+    await Promise.all(running.values());
+    for (const timer of delayed.values()) clearTimeout(timer);
   }
 }
 

@@ -9,7 +9,7 @@ const store = connect({ nodes });
 const ttlSeconds = 3;
 process.on('disconnect', () => process.exit());
 
-const options = { ttlSeconds, retryDelayMs: 20, attemptsMax: 20, onError: () => {} };
+const options = { ttlSeconds, jobsPerPartition: 3, retryDelayMs: 20, attemptsMax: 20, onError: () => {} };
 await Promise.all([
   work(store, 'load', options, async (transaction, { data, attempt }) => {
     process.send({ type: 'job' });

@@ -232,6 +232,86 @@ it('does not poll while no job is due', async () => {
   expect(calls).toBeGreaterThan(0);
 });
 
+it('does not look at the delayed jobs again while it runs others', async () => {
+  const delayed = 400;
+  await store.transact(async (transaction) => {
+    for (let i = 0; i < delayed; i++) enqueue(transaction, 'backlog', 'a later job', { delayMs: 24 * 3_600_000 });
+  });
+  const decodings = vi.spyOn(Buffer.prototype, 'toString');
+  onTestFinished(() => decodings.mockRestore());
+  const decodedCount = (data: string) =>
+    decodings.mock.results.filter(({ value }) => new RegExp(`^\\d+ \\d+ "${data}"$`).test(value)).length;
+  startWorker('backlog', {}, () => {});
+  await until('the worker to load the delayed jobs', async () => decodedCount('a later job') >= delayed || undefined);
+  decodings.mockClear();
+
+  for (let i = 0; i < 20; i++) await add('backlog', 'a due job');
+  await untilCount('jobs:backlog:', delayed);
+  expect(decodedCount('a due job')).toBeGreaterThanOrEqual(20);
+  expect(decodedCount('a later job')).toBe(0);
+});
+
+it('runs as many jobs of a partition at once as `jobsPerPartition` says, and finishes them when it stops', async () => {
+  for (let i = 0; i < 25; i++) await store.set(`jobs:wide:todo:3:${i}`, '000 000000000000000 null');
+  const gate = createGate();
+  const handler = vi.fn(gate.pass);
+  const worker = startWorker('wide', { jobsPerPartition: 20 }, handler);
+  await until('20 running jobs', async () => handler.mock.calls.length >= 20 || undefined);
+  const stopped = worker.stop();
+  gate.open();
+  await stopped;
+  expect(handler).toHaveBeenCalledTimes(20);
+  expect(await countKeys(store, 'jobs:wide:')).toBe(5);
+});
+
+it('does not start a job again while it runs, although its retry is due', async () => {
+  await store.set('jobs:overdue:todo:0:slow', '000 000000000000000 "slow"');
+  const gate = createGate();
+  const handler = vi.fn<Handler>((_, { data }) => data === 'slow' && gate.pass());
+  startWorker('overdue', { jobsPerPartition: 2, retryDelayMs: 0 }, handler);
+  await gate.reached;
+  await store.set('jobs:overdue:todo:0:quick', '000 000000000000000 "quick"');
+  await untilCount('jobs:overdue:', 1);
+  gate.open();
+  await untilDrained('overdue');
+  expect(handler.mock.calls.map(([, { data }]) => data)).toEqual(['slow', 'quick']);
+});
+
+it('runs a job whose attempt could not be recorded at first', async () => {
+  await add('outage');
+  let isDown = true;
+  const transact: RaftkvClient['transact'] = (...args) =>
+    isDown ? Promise.reject(new Error('down')) : store.transact(...args);
+  const stopping = new AbortController();
+  const onError = vi.fn(() => {
+    isDown = false;
+  });
+  const working = work({ ...store, transact }, 'outage', { onError, signal: stopping.signal }, () => {});
+  onTestFinished(() => {
+    stopping.abort();
+    return working;
+  });
+  await untilDrained('outage');
+  expect(onError.mock.calls).toEqual([[new Error('down')]]);
+});
+
+it.each([0, 1.5, '2', undefined])('refuses %j as `jobsPerPartition`', async (jobsPerPartition) => {
+  await expect(work(store, 'refused', { jobsPerPartition }, () => {})).rejects.toThrow('jobsPerPartition must be');
+});
+
+it('runs each job that the example of 3.0.0 has stored, once', async () => {
+  const ids = Array.from({ length: 8 }, (_, partition) => `1790000000000-job-${partition}`);
+  for (const [partition, id] of ids.entries()) {
+    // New jobs, and jobs whose retry is due.
+    const state = partition % 2 === 0 ? '000 000000000000000' : '002 000000000001000';
+    await store.set(`jobs:stored:todo:${partition}:${id}`, `${state} {"order":${partition}}`);
+  }
+  const runs: string[] = [];
+  for (const jobsPerPartition of [1, 10]) startWorker('stored', { jobsPerPartition }, (_, { id }) => runs.push(id));
+  await untilCount('jobs:stored:', 0);
+  expect(runs.sort()).toEqual(ids);
+});
+
 it('finishes the running job when it stops, and leaves no lock behind', async () => {
   await add('stop');
   const gate = createGate();
