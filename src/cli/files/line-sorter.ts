@@ -1,4 +1,3 @@
-import { base64Key } from '../../memcached/encoding.ts';
 import { LineFile } from './line-file.ts';
 
 /** An external merge sort, for more items than fit in memory. */
@@ -71,14 +70,14 @@ export class LineSorter {
 
 function writeRun(records: Iterable<SortedRecord>, level: number): SortedRun {
   const file = new LineFile();
-  for (const { key, text } of records) file.add(`${base64Key(key)} ${text}`);
+  for (const { key, text } of records) file.add(`${btoa(key)} ${text}`);
   return { file, mergeLevel: level };
 }
 
 function* readRun({ file }: SortedRun): Generator<SortedRecord, void> {
   for (const line of file.read()) {
     const space = line.indexOf(' ');
-    yield { key: Buffer.from(line.slice(0, space), 'base64').toString('latin1'), text: line.slice(space + 1) };
+    yield { key: atob(line.slice(0, space)), text: line.slice(space + 1) };
   }
 }
 

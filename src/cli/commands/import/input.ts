@@ -3,14 +3,7 @@ import { countText, formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
 import { decodeStream, NotTextError } from '../../../config/text-decoding.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../../requests/request.ts';
-import {
-  expirySeconds,
-  InvalidLineError,
-  type PortableItem,
-  parseFields,
-  parseItem,
-  parseTtl,
-} from '../../files/export-format.ts';
+import { InvalidLineError, type PortableItem, parseFields, parseItem, parseTtl } from '../../files/export-format.ts';
 import { LineSorter, type SortedRecord } from '../../files/line-sorter.ts';
 import { FAILED_EXPORT_MARKER } from '../../files/pipe-output.ts';
 import { keyText } from '../../terminal/output.ts';
@@ -18,6 +11,7 @@ import { ConsulLineDetector } from './consul-lines.ts';
 import { type DumpFormat, decodeKey, type ImportFormat, readDump, skipItemsRemedy } from './dump-formats.ts';
 import { explainForeignInput } from './foreign-input.ts';
 import { readLines } from './input-lines.ts';
+import { formatContents, type PackedItem, packItem, parseContents } from './packed-item.ts';
 import { ImportWarnings, quoteKey } from './warnings.ts';
 
 /** Validates the whole input of `raftkv import`, and keeps its items in temporary files, since a pipe is read once. */
@@ -48,23 +42,13 @@ interface InputItem extends PortableItem {
   readonly hasTtl?: true;
 }
 
-/** Serializes an item without its key, for a temporary file. Items that import identically have the same text. */
-export function packItem({ value, flags, expiresAtMs }: PortableItem): string {
-  return `${flags} ${expirySeconds(expiresAtMs)} ${value.toString('base64')}`;
-}
-
-export function unpackItem(key: string, packed: string): PortableItem {
-  const [flags, seconds, value = ''] = packed.split(' ');
-  return { key, value: Buffer.from(value, 'base64'), flags: Number(flags), expiresAtMs: Number(seconds) * 1000 };
-}
-
 export class ImportInput {
   readonly #options: InputOptions;
   /** What the numbers in errors count. A dump may be on a single line. */
   readonly #unit: 'line' | 'item';
   readonly warnings = new ImportWarnings();
   readonly #consulLines = new ConsulLineDetector();
-  /** Each record has the line or item number, the packed item, and `hasTtl`, separated by commas. */
+  /** Each record has the line or item number, the item's contents, and `hasTtl`, separated by commas. */
   readonly #sorter = new LineSorter();
   readonly #problems: string[] = [];
   readonly #invalidNumbers: number[] = [];
@@ -100,10 +84,10 @@ export class ImportInput {
   }
 
   /** Yields each item once, in key order. */
-  *items(): Generator<PortableItem, void> {
+  *items(): Generator<PackedItem, void> {
     let lastKey = '';
     for (const record of this.#sorter.read()) {
-      if (record.key !== lastKey) yield unpackItem(record.key, splitRecord(record).packed);
+      if (record.key !== lastKey) yield parseContents(record.key, splitRecord(record).contents);
       lastKey = record.key;
     }
   }
@@ -162,7 +146,7 @@ export class ImportInput {
           `the item takes ${countText(bytes)} bytes, but limits.itemBytesMax is ${countText(itemBytesMax)}; raise it on all nodes to import this item`,
         );
       this.warnings.checkItem(item);
-      this.#sorter.add(item.key, `${number},${packItem(item)},${item.hasTtl ?? ''}`);
+      this.#sorter.add(item.key, `${number},${formatContents(packItem(item))},${item.hasTtl ?? ''}`);
       this.distinctKeyCount++;
     } catch (error) {
       if (!(error instanceof InvalidLineError)) throw error;
@@ -180,8 +164,8 @@ export class ImportInput {
       }
       this.distinctKeyCount--;
       const [earlier, later] = [splitRecord(first), splitRecord(record)];
-      if (earlier.packed === later.packed) continue;
-      if (earlier.hasTtl && later.hasTtl && withoutExpiry(earlier.packed) === withoutExpiry(later.packed)) continue;
+      if (earlier.contents === later.contents) continue;
+      if (earlier.hasTtl && later.hasTtl && withoutExpiry(earlier.contents) === withoutExpiry(later.contents)) continue;
       const key = quoteKey(keyText(record.key));
       this.#reportProblem(
         later.number,
@@ -219,11 +203,11 @@ function keyOfLine(line: string): string | undefined {
   return isBase64 ? decodeKey(key) : key;
 }
 
-function splitRecord({ text }: SortedRecord): { number: number; packed: string; hasTtl: boolean } {
-  const [number, packed = '', hasTtl] = text.split(',');
-  return { number: Number(number), packed, hasTtl: hasTtl === 'true' };
+function splitRecord({ text }: SortedRecord): { number: number; contents: string; hasTtl: boolean } {
+  const [number, contents = '', hasTtl] = text.split(',');
+  return { number: Number(number), contents, hasTtl: hasTtl === 'true' };
 }
 
-function withoutExpiry(packed: string): string {
-  return packItem({ ...unpackItem('', packed), expiresAtMs: 0 });
+function withoutExpiry(contents: string): string {
+  return formatContents({ ...parseContents('', contents), expiresAtMs: 0 });
 }

@@ -1,10 +1,8 @@
 import { settleAll } from '../../../base/abort.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES_PER_ITEM } from '../../../kv/items/store.ts';
-import { base64Key } from '../../../memcached/encoding.ts';
-import type { PortableItem } from '../../files/export-format.ts';
 import type { LineFile } from '../../files/line-file.ts';
-import { packItem, unpackItem } from './input.ts';
+import { formatContents, type PackedItem, parseContents, valueBytesOf } from './packed-item.ts';
 import type { ExistingItem, ImportTarget } from './target.ts';
 
 /** The two passes of `raftkv import` over the cluster: planning, which changes nothing, and writing. */
@@ -40,7 +38,7 @@ export interface ImportJob {
   readonly shouldOverwrite: boolean;
   /** Returns the time by which items count as expired. */
   nowMs(): number;
-  /** The planned writes. Each line has the key, the CAS value to replace or `NO_CAS`, and the packed item. */
+  /** The planned writes. Each line has the key, the CAS value to replace or `NO_CAS`, and the contents. */
   readonly writes: LineFile;
   /** The items whose outcome is final. */
   readonly tally: OutcomeTally;
@@ -60,16 +58,16 @@ const OVERWRITE_ATTEMPTS_MAX = 10;
  */
 export async function planImport(
   { target, shouldOverwrite, nowMs, writes, tally }: ImportJob,
-  items: Iterable<PortableItem>,
+  items: Iterable<PackedItem>,
   planned: OutcomeTally,
   onProgress: () => void,
 ): Promise<number> {
   let growthBytes = 0;
   for (const batch of batchesOf(items)) {
-    const found = await Promise.all(batch.map((item) => (item.expiresAtMs <= nowMs() ? null : target.find(item))));
+    const found = await target.find(batch.filter((item) => item.expiresAtMs > nowMs()));
     const writtenKeys: string[] = [];
-    for (const [i, item] of batch.entries()) {
-      const existing = found[i] ?? null;
+    for (const item of batch) {
+      const existing = found.get(item.key) ?? null;
       const outcome = item.expiresAtMs <= nowMs() ? 'expired' : plannedOutcomeOf(existing, shouldOverwrite);
       planned.add(outcome, item.key);
       if (outcome !== 'added' && outcome !== 'replaced') {
@@ -77,9 +75,9 @@ export async function planImport(
         continue;
       }
       writtenKeys.push(item.key);
-      writes.add(`${base64Key(item.key)}\t${existing?.cas ?? NO_CAS}\t${packItem(item)}`);
+      writes.add(`${btoa(item.key)}\t${existing?.cas ?? NO_CAS}\t${formatContents(item)}`);
       growthBytes +=
-        item.value.length + (existing ? -existing.valueBytes : item.key.length + STORE_OVERHEAD_BYTES_PER_ITEM);
+        valueBytesOf(item) + (existing ? -existing.valueBytes : item.key.length + STORE_OVERHEAD_BYTES_PER_ITEM);
     }
     await target.checkWritable(writtenKeys);
     onProgress();
@@ -93,7 +91,7 @@ function plannedOutcomeOf(existing: ExistingItem | null, shouldOverwrite: boolea
   return shouldOverwrite ? 'replaced' : 'kept';
 }
 
-interface PlannedWrite extends PortableItem {
+interface PlannedWrite extends PackedItem {
   readonly cas: string | null;
 }
 
@@ -111,8 +109,8 @@ export async function writeItems(job: ImportJob, signal: AbortSignal, onProgress
 
 function* readWrites(writes: LineFile): Generator<PlannedWrite, void> {
   for (const line of writes.read()) {
-    const [key = '', cas = NO_CAS, packed = ''] = line.split('\t');
-    yield { ...unpackItem(Buffer.from(key, 'base64').toString('latin1'), packed), cas: cas === NO_CAS ? null : cas };
+    const [key = '', cas = NO_CAS, contents = ''] = line.split('\t');
+    yield Object.assign(parseContents(atob(key), contents), { cas: cas === NO_CAS ? null : cas });
   }
 }
 
@@ -132,7 +130,7 @@ async function writeItem({ target, shouldOverwrite, nowMs, tally }: ImportJob, i
     });
     if (isStored) return countAs(written);
     // A client or another import has written the key.
-    const existing = await target.find(item).catch(rethrowAsUnknown);
+    const existing = (await target.find([item]).catch(rethrowAsUnknown)).get(item.key) ?? null;
     if (existing?.isIdentical) return countAs(written);
     if (existing !== null && !shouldOverwrite) break;
     cas = existing?.cas ?? null;
@@ -140,12 +138,12 @@ async function writeItem({ target, shouldOverwrite, nowMs, tally }: ImportJob, i
   countAs('kept');
 }
 
-function* batchesOf<T extends PortableItem>(items: Iterable<T>): Generator<T[], void> {
+function* batchesOf<T extends PackedItem>(items: Iterable<T>): Generator<T[], void> {
   let batch: T[] = [];
   let bytes = 0;
   for (const item of items) {
     batch.push(item);
-    bytes += item.value.length;
+    bytes += valueBytesOf(item);
     if (batch.length < BATCH_ITEMS_MAX && bytes < BATCH_BYTES_MAX) continue;
     yield batch;
     batch = [];

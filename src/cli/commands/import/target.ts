@@ -1,11 +1,15 @@
 import { RaftkvError } from '../../../base/errors.ts';
 import { joinWithCrlf } from '../../../client/items.ts';
 import type { Sender } from '../../../client/nodes/failover.ts';
-import { absoluteExptime, base64Key } from '../../../memcached/encoding.ts';
-import { parseListingLine } from '../../admin/listing.ts';
-import { expirySeconds, NOT_IN_TEXT_KEY, type PortableItem } from '../../files/export-format.ts';
+import { absoluteExptime } from '../../../memcached/encoding.ts';
+import { type ListingEntry, parseListingLine } from '../../admin/listing.ts';
+import { expirySeconds, NOT_IN_TEXT_KEY } from '../../files/export-format.ts';
+import type { PackedItem } from './packed-item.ts';
 
-/** The requests that `raftkv import` sends to the cluster. */
+/**
+ * The requests that `raftkv import` sends to the cluster. They name no keys for the sender to order by, because an
+ * import never has two requests for one key in flight.
+ */
 
 /** An item in the cluster, compared with the one to import. */
 export interface ExistingItem {
@@ -14,6 +18,10 @@ export interface ExistingItem {
   readonly isIdentical: boolean;
 }
 
+/** Below the smallest `limits.multiGetLineBytesMax` that a node can have. A longer line would close the connection. */
+const LIST_LINE_BYTES_MAX = 4_000;
+const LIST_COMMAND = 'list * b v f e';
+const FULL_PAGE_LINE = 'EN m';
 const LIST_LAST_LINE_PATTERN = /^EN/;
 const COMMIT_LAST_LINE_PATTERN = /^(NOT_)?COMMITTED/;
 
@@ -28,25 +36,35 @@ export class ImportTarget {
   }
 
   /**
-   * Returns null if the key does not exist. Avoids `mg`, which could win the right to recache a stale item.
+   * Returns what the cluster has under the keys of `items`. Avoids `mg`, which could win the right to recache a stale
+   * item.
    * @throws RaftkvError see `Sender.send`
    */
-  async find(item: PortableItem): Promise<ExistingItem | null> {
-    const key = base64Key(item.key);
-    // Most keys of an import are new, and `me` is much cheaper than a listing.
-    if ((await this.#sender.send([key], joinWithCrlf([`me ${key} b`]), 'read')).line === 'EN') return null;
-    const request = joinWithCrlf([`list ${key} o b v f e`]);
-    const listing = await this.#sender.send([key], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
-    const [reply] = listing.before ?? [];
-    const value = reply?.values.get('');
-    if (reply === undefined || value === undefined) return null;
-    const { cas, flags, expiresAtMs } = parseListingLine(reply.line);
-    const isSameExpiry = exptimeOf(expiresAtMs) === exptimeOf(item.expiresAtMs);
-    return {
-      cas,
-      valueBytes: value.length,
-      isIdentical: isSameExpiry && flags === item.flags && value.equals(item.value),
+  async find(items: readonly PackedItem[]): Promise<Map<string, ExistingItem>> {
+    const itemsByKey = new Map(items.map((item) => [item.key, item]));
+    const found = new Map<string, ExistingItem>();
+    const onListed = (entry: ListingEntry, value: Buffer): void => {
+      const item = itemsByKey.get(entry.key);
+      if (item !== undefined) found.set(item.key, compare(item, entry, value));
     };
+    await Promise.all(splitIntoListings(itemsByKey.keys()).map((keys) => this.#list(keys, onListed)));
+    return found;
+  }
+
+  /** Reads a page at a time, because the values may be much larger than those in the input. */
+  async #list(keys: readonly string[], onListed: (entry: ListingEntry, value: Buffer) => void): Promise<void> {
+    for (let rest = keys; rest.length > 0; ) {
+      const request = joinWithCrlf([LIST_COMMAND + rest.map(keyFlag).join('')]);
+      const { line, before = [] } = await this.#sender.send([], request, 'read', { lastLine: LIST_LAST_LINE_PATTERN });
+      let lastKey = '';
+      for (const reply of before) {
+        const entry = parseListingLine(reply.line);
+        const value = reply.values.get('');
+        if (value !== undefined) onListed(entry, value);
+        lastKey = entry.key;
+      }
+      rest = line === FULL_PAGE_LINE ? rest.slice(rest.indexOf(lastKey) + 1) : [];
+    }
   }
 
   /**
@@ -55,10 +73,11 @@ export class ImportTarget {
    * @param cas the CAS value of the item to replace; null if the key must not exist
    * @throws RaftkvError REQUEST_REFUSED if the store is full; see `Sender.send`
    */
-  async write({ key, value, flags, expiresAtMs }: PortableItem, cas: string | null): Promise<boolean> {
-    const name = base64Key(key);
+  async write({ key, valueBase64, flags, expiresAtMs }: PackedItem, cas: string | null): Promise<boolean> {
+    const name = btoa(key);
+    const value = atob(valueBase64);
     const line = `ms ${name} ${value.length} b F${flags} T${exptimeOf(expiresAtMs)} ${cas === null ? 'ME' : `C${cas}`}`;
-    const reply = await this.#sender.send([name], joinWithCrlf([line, value]), 'once');
+    const reply = await this.#sender.send([], Buffer.from(`${line}\r\n${value}\r\n`, 'latin1'), 'once');
     return reply.line === 'HD';
   }
 
@@ -82,6 +101,32 @@ export class ImportTarget {
       if (!(error instanceof RaftkvError) || error.reason !== 'DISK_FULL') throw error;
     }
   }
+}
+
+function keyFlag(key: string): string {
+  return ` K${btoa(key)}`;
+}
+
+/** Returns groups of keys that each fit in the line of one `list`. */
+function splitIntoListings(keys: Iterable<string>): string[][] {
+  const groups: string[][] = [];
+  let freeBytes = 0;
+  for (const key of keys) {
+    const bytes = keyFlag(key).length;
+    if (bytes > freeBytes) {
+      groups.push([]);
+      freeBytes = LIST_LINE_BYTES_MAX - LIST_COMMAND.length;
+    }
+    groups.at(-1)?.push(key);
+    freeBytes -= bytes;
+  }
+  return groups;
+}
+
+function compare(item: PackedItem, { cas, flags, expiresAtMs }: ListingEntry, value: Buffer): ExistingItem {
+  const isSameExpiry = exptimeOf(expiresAtMs) === exptimeOf(item.expiresAtMs);
+  const isIdentical = isSameExpiry && flags === item.flags && value.toString('base64') === item.valueBase64;
+  return { cas, valueBytes: value.length, isIdentical };
 }
 
 /** Returns the exptime for an expiration time in the future: a Unix time, or 0 for never. */

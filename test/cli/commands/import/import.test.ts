@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it, vi } from 'vitest';
-import { newClient } from '../../../support/client-port.ts';
+import { newClient, serveStore } from '../../../support/client-port.ts';
 import { commandFor, serveCluster, tempFile } from '../../served-cluster.ts';
 
 const line = (key: string, value: string, rest = {}) => `${JSON.stringify({ key, value, ...rest })}\n`;
@@ -70,6 +70,21 @@ describe('raftkv import', () => {
       '',
     ]);
     expect(cluster.replica.proposals).toEqual([]);
+  });
+
+  it('compares long keys on a node that accepts only short lines', async () => {
+    const { port } = await serveStore({ multiGetLineBytesMax: 4096 }, undefined, { cluster: 'shop' });
+    const cluster = { run: commandFor([port]) };
+    const text = Array.from({ length: 100 }, (_, i) => line(`${i}`.padEnd(250, 'k'), 'x')).join('');
+    expect(await importText(cluster, text)).toMatchObject({ code: 0, added: 100 });
+    expect(await importText(cluster, text, '--dry-run')).toMatchObject({ code: 0, unchanged: 100 });
+  });
+
+  it('finds every existing item, even if their values fill several pages of a listing', async () => {
+    const cluster = await serveCluster();
+    await importText(cluster, [...'acdfg'].map((key) => line(key, 'x'.repeat(600_000))).join(''));
+    const text = [...'abcdefgh'].map((key) => line(key, '1')).join('');
+    expect(await importText(cluster, text, '--dry-run')).toMatchObject({ code: 0, added: 3, kept: 5 });
   });
 
   it('stores an item that expires in the days that the protocol treats as negative', async () => {
