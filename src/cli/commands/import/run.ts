@@ -45,9 +45,11 @@ export interface ImportJob {
 }
 
 const NO_CAS = '-';
-/** Requests in flight. Enough to fill a node's write batches, and few enough to name their keys in one transaction. */
+/** Enough to fill a node's write batches, and few enough to name their keys in one transaction. */
 const BATCH_ITEMS_MAX = 250;
 const BATCH_BYTES_MAX = 1024 * 1024;
+/** The next batch waits in the sender, so that the nodes are not idle while it is prepared. */
+const WRITE_BATCHES_MAX = 2;
 /** How often `--overwrite` tries to replace an item that clients keep changing. */
 const OVERWRITE_ATTEMPTS_MAX = 10;
 
@@ -100,11 +102,16 @@ interface PlannedWrite extends PackedItem {
  * @throws the first error, once every write in flight has been counted
  */
 export async function writeItems(job: ImportJob, signal: AbortSignal, onProgress: () => void): Promise<void> {
-  for (const batch of batchesOf(readWrites(job.writes))) {
-    if (signal.aborted) return;
-    await settleAll(batch.map((write) => writeItem(job, write)));
-    onProgress();
-  }
+  const batches = batchesOf(readWrites(job.writes));
+  // A loop that ends early closes the generator, which ends the others after their current batch.
+  const writeBatches = async (): Promise<void> => {
+    for (const batch of batches) {
+      if (signal.aborted) return;
+      await settleAll(batch.map((write) => writeItem(job, write)));
+      onProgress();
+    }
+  };
+  await settleAll(Array.from({ length: WRITE_BATCHES_MAX }, writeBatches));
 }
 
 function* readWrites(writes: LineFile): Generator<PlannedWrite, void> {

@@ -196,6 +196,13 @@ describe('raftkv import', () => {
     expect(await importText({ run }, manyLines(3))).toMatchObject({ code: 1, stderr: expect.stringMatching(/disk/) });
   });
 
+  it('sends no further batches after a failure', async () => {
+    const cluster = await serveCluster({ storeBytesMax: 206 * 10 });
+    const propose = vi.spyOn(cluster.replica, 'propose');
+    expect(await importText(cluster, manyLines(3_000))).toMatchObject({ code: 1, added: 10, notImported: 2_990 });
+    expect(propose.mock.calls.length).toBeLessThan(1_000);
+  });
+
   it('stops at a quota, names it, and reports what it has written', async () => {
     const cluster = await serveCluster();
     const port = await cluster.withUsers({ ops: { write: [''] } }, { k: 10 * 206 });
@@ -210,9 +217,9 @@ describe('raftkv import', () => {
     beforeFirstWrite(cluster, () => {
       for (const listener of process.listeners('SIGINT')) if (!otherListeners.includes(listener)) listener('SIGINT');
     });
-    expect(await importText(cluster, manyLines(600))).toMatchObject({ code: 1, added: 250, notImported: 350 });
-    expect(cluster.replica.machine.items).toBe(250);
-    expect(await importText(cluster, manyLines(600))).toMatchObject({ code: 0, added: 350, unchanged: 250 });
+    expect(await importText(cluster, manyLines(600))).toMatchObject({ code: 1, added: 500, notImported: 100 });
+    expect(cluster.replica.machine.items).toBe(500);
+    expect(await importText(cluster, manyLines(600))).toMatchObject({ code: 0, added: 100, unchanged: 500 });
   });
 
   it.each([
