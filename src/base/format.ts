@@ -1,24 +1,35 @@
 /** Formats numbers for display, with grouped digits, a unit and only the significant decimals. */
 
 /**
- * Creates the formatter on first use. The first one loads about 4 MiB of locale data, and a node imports this module
- * without ever formatting a number.
+ * Gives the same text as `Intl.NumberFormat` in English, which would first load about 4 MiB of locale data. Like it,
+ * and unlike `toFixed`, this rounds the decimal digits, so 1.005 becomes 1.01.
  */
-function numberFormatter(options: Intl.NumberFormatOptions): (value: number) => string {
-  let formatter: Intl.NumberFormat | undefined;
-  return (value) => {
-    formatter ??= new Intl.NumberFormat('en', options);
-    return formatter.format(value);
-  };
+function numberText(value: number, decimalsMax: number): string {
+  const sign = value < 0 || Object.is(value, -0) ? '-' : '';
+  if (!Number.isFinite(value)) return Number.isNaN(value) ? 'NaN' : `${sign}∞`;
+  const [digits = '', exponent] = Math.abs(value).toExponential().replace('.', '').split('e');
+  const keptCount = Number(exponent) + 1 + decimalsMax;
+  const kept = BigInt(digits.padEnd(keptCount, '0').substring(0, keptCount));
+  const rounded = `${digits.charAt(keptCount) >= '5' ? kept + 1n : kept}`.padStart(decimalsMax + 1, '0');
+  const point = rounded.length - decimalsMax;
+  const whole = rounded.slice(0, point).replace(/\B(?=(\d{3})+$)/g, ',');
+  const decimals = rounded.slice(point).replace(/0+$/, '');
+  return decimals === '' ? `${sign}${whole}` : `${sign}${whole}.${decimals}`;
 }
 
-const oneDecimalText = numberFormatter({ maximumFractionDigits: 1 });
-const twoDecimalsText = numberFormatter({ maximumFractionDigits: 2 });
+const oneDecimalText = (value: number): string => numberText(value, 1);
+const twoDecimalsText = (value: number): string => numberText(value, 2);
 
-export const countText = numberFormatter({ maximumFractionDigits: 0 });
+export const countText = (count: number): string => numberText(count, 0);
+
+/** Created on first use, because of the locale data. */
+let shortFormat: Intl.NumberFormat | undefined;
 
 /** Formats a count in few characters: `950`, `12.5K`, `3M`. */
-export const shortCountText = numberFormatter({ notation: 'compact', maximumFractionDigits: 1 });
+export function shortCountText(count: number): string {
+  shortFormat ??= new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 });
+  return shortFormat.format(count);
+}
 
 /** Placeholder shown when a value is not available. */
 export const UNKNOWN_PLACEHOLDER = '–';

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import {
   bytesText,
+  countText,
   durationText,
   listText,
   millisecondsText,
@@ -51,5 +52,21 @@ describe('the page formats', () => {
 
   it('a server message as a full sentence', () => {
     expect([toSentence('no quorum'), toSentence('Start it.')]).toEqual(['No quorum.', 'Start it.']);
+  });
+});
+
+describe('numbers look as Intl.NumberFormat writes them in English', () => {
+  const ties = Array.from({ length: 2_000 }, (_, index) => index / 200);
+  const magnitudes = Array.from({ length: 60 }, (_, index) => [9.995, 1.2345678].map((x) => x * 10 ** (index - 30)));
+  const extremes = [0.49999999999999994, 999.5, Number.MIN_VALUE, Number.MAX_VALUE, Number.POSITIVE_INFINITY];
+  const values = [...ties, ...magnitudes.flat(), ...extremes].flatMap((value) => [value, -value]);
+
+  it.each([
+    [0, countText, [...values, Number.NaN]],
+    [1, rateText, values.filter((value) => value < 10)],
+    [2, (ms: number) => millisecondsText(ms).replace(' ms', ''), values.filter((value) => value < 1)],
+  ])('with up to %i decimals', (maximumFractionDigits, format, inputs) => {
+    const expected = new Intl.NumberFormat('en', { maximumFractionDigits });
+    expect(inputs.map((value) => format(value))).toEqual(inputs.map((value) => expected.format(value)));
   });
 });
