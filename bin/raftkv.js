@@ -15,15 +15,21 @@ const { pathToFileURL } = require('node:url');
 
 // Without a listener, SIGUSR1 opens the Node.js debugger to every local user, so install one before anything loads.
 process.on('SIGUSR1', () => {});
-const hasOwnBundle = command === 'node' || command === 'cli';
-const program = join(__dirname, '../dist', hasOwnBundle ? `${command}-main.cjs` : 'main.js');
+/** The commands that start from a single file. */
+const BUNDLES = new Map([
+  ['node', 'node-main.cjs'],
+  ['cli', 'cli-main.cjs'],
+  ['lock', 'cli-main.cjs'],
+  ['status', 'cli-main.cjs'],
+]);
+const program = join(__dirname, '../dist', BUNDLES.get(command) || 'main.js');
 if (!existsSync(program)) {
   console.error(
     'raftkv: this copy is not built, because it was installed from its source without scripts.\n' +
       'Install it again with scripts (npm install --ignore-scripts=false), or run `npm ci && npm run build` in a clone.',
   );
   process.exitCode = 1;
-} else if (hasOwnBundle) {
+} else if (BUNDLES.has(command)) {
   // `import` would take longer (docs/internals/design/performance.md, "Bundling").
   require(program);
 } else {

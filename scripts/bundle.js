@@ -10,9 +10,9 @@ import { buildDataPage, buildLessons, buildPage } from './page.js';
  * Bundles the modules in `build/` and their dependencies into a few files, because Node.js takes longer to resolve and
  * open hundreds of modules than to compile them. Code that a command imports lazily stays in a separate chunk.
  *
- * `raftkv cli` has a file of its own, as a node does, because scripts call it in loops. That enlarges the package, but
- * loading fewer chunks gains only about half as much. The compile cache adds little to that, is missing in Node.js 20,
- * and needs a directory that no other user can write.
+ * `raftkv cli`, `lock` and `status` share a single file, because scripts call them in loops. That enlarges the package,
+ * but loading fewer chunks gains only about half as much. Each further command in that file would slow these down. The
+ * compile cache adds little, is missing in Node.js 20, and needs a directory that no other user can write.
  */
 const [, , OUT] = process.argv;
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
@@ -66,6 +66,24 @@ const withoutJsonFormatter = {
     onResolve({ filter: /^\.\/impl\/(format|edit)$/ }, ({ path, resolveDir }) =>
       resolveDir.includes('jsonc-parser') ? { path: join(resolveDir, `${path}.js`), sideEffects: false } : undefined,
     ),
+};
+
+/**
+ * Loads these built-in modules when one of their exports is first used. Each takes milliseconds to load, and most runs
+ * of a command use few of them. The proxy is a prototype, because esbuild copies a module's own properties at once.
+ */
+const withLazyBuiltins = {
+  name: 'with-lazy-builtins',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^node:(child_process|crypto|dns|tls|zlib)$/ }, ({ path, namespace }) =>
+      namespace === 'lazy' ? { path, external: true } : { path, namespace: 'lazy' },
+    );
+    onLoad({ filter: /./, namespace: 'lazy' }, ({ path }) => ({
+      contents: `let loaded;
+        const get = (_, name) => (name === '__esModule' ? undefined : (loaded ??= require('${path}'))[name]);
+        module.exports = Object.create(new Proxy({}, { get }));`,
+    }));
+  },
 };
 
 const options = {
@@ -126,6 +144,7 @@ const node = await build({
 escapeNonAscii(`${OUT}/node.cjs`);
 const launchers = await build({
   ...commonJs,
+  plugins: [...options.plugins, withLazyBuiltins],
   outExtension: { '.js': '.cjs' },
   entryPoints: {
     'cli-main': 'build/cli/cli-main.js',

@@ -57,7 +57,7 @@ describe('every lazy import provides the names that its importer uses', () => {
   it.each([
     ['the ES modules', /\.js$/],
     ['the CommonJS library', /(?<!^node|^cli-main)\.cjs$/],
-    ['the single file of raftkv cli', /^cli-main\.cjs$/],
+    ['the single file of raftkv cli, lock and status', /^cli-main\.cjs$/],
     ["a node's single file", /^node\.cjs$/],
   ])('in %s', (_, pattern) => {
     const importers = files
