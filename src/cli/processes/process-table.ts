@@ -84,7 +84,8 @@ function readFromProc(pid: number): ProcessEntry | undefined {
 
 function readProcFile(pid: number | 'self', name: string): string {
   try {
-    return readFileSync(`/proc/${pid}/${name}`, 'latin1');
+    // With any other encoding, Node.js allocates a large buffer for each of these files, whose size is unknown.
+    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
   } catch {
     return '';
   }

@@ -15,13 +15,18 @@ export interface Supervision {
 /**
  * Returns the exit code that `work` returns. If `work` throws the reason of `interrupted`, the process dies by the
  * signal that it received, because only that makes a calling shell script stop too.
+ * @param prepare runs while the watchdog process starts. `work` gets its result once both are done.
  */
-export async function supervise(
+export async function supervise<Prepared>(
   options: SignalOptions,
-  work: (supervision: Supervision) => Promise<number>,
+  prepare: () => Promise<Prepared>,
+  work: (supervision: Supervision, prepared: Prepared) => Promise<number>,
 ): Promise<number> {
   const watchdog = new Watchdog();
-  await watchdog.start();
+  const [, prepared] = await Promise.all([watchdog.start(), prepare()]).catch(async (error: unknown) => {
+    await watchdog.close();
+    throw error;
+  });
   const interruption = new AbortController();
   let received: NodeJS.Signals = 'SIGTERM';
   let command: ChildCommand | undefined;
@@ -40,7 +45,7 @@ export async function supervise(
     return command;
   };
   try {
-    return await work({ interrupted: interruption.signal, createCommand }).finally(() => watchdog.close());
+    return await work({ interrupted: interruption.signal, createCommand }, prepared).finally(() => watchdog.close());
   } catch (error) {
     if (interruption.signal.aborted && error === interruption.signal.reason) terminate(received);
     throw error;

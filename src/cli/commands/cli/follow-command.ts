@@ -27,7 +27,8 @@ export interface FollowJob extends SignalOptions {
 
 /** Runs until the process is stopped. @throws CommandError COMMAND_NOT_STARTED; RaftkvError see `Client.follow` */
 export function runOnChanges(client: RaftkvClient, job: FollowJob): Promise<number> {
-  return supervise(job, async (supervision) => {
+  const prepareNothing = async () => {};
+  return supervise(job, prepareNothing, async (supervision) => {
     const signal = supervision.interrupted;
     let timer: NodeJS.Timeout | undefined;
     try {

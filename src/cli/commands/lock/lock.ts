@@ -37,12 +37,23 @@ const RELEASE_MS_MAX = 5_000;
 export async function lockCommand(key: string, rest: readonly string[], options: LockCommandOptions): Promise<number> {
   const argv = splitOffCommand(rest, 'lock', options.invocation);
   requireValidKey(key);
+  return supervise(
+    options,
+    () => connect(key, options),
+    (supervision, { client, environment }) =>
+      runLocked(client, { ...options, key, argv, environment }, supervision).finally(() => client.close()),
+  );
+}
+
+async function connect(
+  key: string,
+  options: TargetOptions,
+): Promise<{ client: Client; environment: NodeJS.ProcessEnv }> {
   const target = await loadClientTarget(options);
   if (process.env['RAFTKV_LOCK_KEY'] === key)
     printWarning(`this command already runs under the lock ${previewValue(key)}, and locks are not reentrant`);
   const { client } = await openClient(target, { timeoutMs: TIMEOUT_MS, isOperator: false });
-  const job = { ...options, key, argv, environment: target.environment };
-  return supervise(options, (supervision) => runLocked(client, job, supervision).finally(() => client.close()));
+  return { client, environment: target.environment };
 }
 
 function requireValidKey(key: string): void {

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdirSync, rmdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, rmdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
@@ -11,9 +11,11 @@ import { configFor, serveCluster, tempFile } from '../../served-cluster.ts';
 
 const BIN = resolve(import.meta.dirname, '../../../../bin/raftkv.js');
 
-async function lockThenRun(...command: string[]) {
+const lockThenRun = (...command: string[]) => lockThenRunWith(BIN, command);
+
+async function lockThenRunWith(bin: string, command: string[]) {
   const { port, replica } = await serveCluster();
-  const args = [BIN, 'lock', '--config', configFor([port]), '--ttl', '600', 'job', '--', ...command];
+  const args = [bin, 'lock', '--config', configFor([port]), '--ttl', '600', 'job', '--', ...command];
   const result = await new Promise<object>((resolveRun) => {
     execFile(process.execPath, args, (error, stdout, stderr) => {
       resolveRun({ code: error?.signal ?? error?.code ?? 0, stdout, stderr });
@@ -31,6 +33,15 @@ describe('raftkv lock', () => {
   it("names this platform's shell if the command is not found", async () => {
     const stderr = expect.stringContaining(process.platform === 'win32' ? 'cmd /c' : 'sh -c');
     expect(await lockThenRun('no-such-command')).toEqual({ code: 127, stdout: '', stderr, isStillLocked: false });
+  });
+
+  it('does not run the command if the watchdog cannot start', async () => {
+    const copy = dirname(tempFile(''));
+    for (const path of ['package.json', 'bin', 'dist/cli-main.cjs'])
+      cpSync(resolve(BIN, '../..', path), resolve(copy, path), { recursive: true });
+    const result = await lockThenRunWith(resolve(copy, 'bin/raftkv.js'), [process.execPath, '-p', '1']);
+    const stderr = expect.stringContaining('the watchdog process could not start');
+    expect(result).toEqual({ code: 126, stdout: '', stderr, isStillLocked: false });
   });
 
   // Root can enter every directory.
