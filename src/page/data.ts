@@ -1,6 +1,7 @@
 import { h, render } from 'preact';
 import { App } from './explorer/app.tsx';
-import { guardWrites, mergeDoubleClicks } from './explorer/clicks.ts';
+import { watchButtons } from './explorer/button.tsx';
+import { watchClicks } from './explorer/clicks.ts';
 import { requireElement } from './view/elements.ts';
 
 /**
@@ -13,5 +14,5 @@ import { requireElement } from './view/elements.ts';
  * up CodeMirror, and `explorer/` has the Preact components.
  */
 render(h(App, null), requireElement('app'));
-guardWrites();
-mergeDoubleClicks();
+watchClicks();
+watchButtons();

@@ -39,7 +39,7 @@ describe.skipIf(!hasBrowser)(`the data page on a busy store (skipped without ${C
     await field(page).press('Control+Enter');
     await see(page, 'Nothing was changed');
     // Unlike `press`, this does not scroll, so it misses a button that is covered or off screen.
-    const box = await page.locator('[data-steady]', { hasText: 'Overwrite' }).boundingBox();
+    const box = await page.locator('button:enabled', { hasText: 'Overwrite' }).boundingBox();
     await page.mouse.click((box?.x ?? 0) + 5, (box?.y ?? 0) + 5);
     await see(page, 'Saved config:app.');
     expect((await site.get('config:app'))?.value).toMatch(/^abline/);

@@ -5,45 +5,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHROMIUM, hasBrowser } from '../support/browser.ts';
 import { basicAuth } from '../support/users.ts';
 import { type DataSite, field, follow, lockValue, press, see, startDataSite, textOf } from './data-page.ts';
+import { button, centerOf, clickAtOnce, clickRepeatedly, resumeClock, stopClock } from './data-page-mouse.ts';
 
 /** Double clicks, buttons that move, Enter and dropped files: input that must not write what the user did not mean. */
 
-const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
-
-async function centerOf(target: Locator) {
-  await target.waitFor();
-  const box = await target.boundingBox();
-  if (!box) throw new Error('The element is not visible');
-  return { x: box.x + box.width / 2, y: box.y + box.height / 2 };
-}
-
-/**
- * Clicks the same spot again after each step. The events carry their own times, so that the page can finish reacting
- * between them, and the machine's speed does not matter.
- */
-async function clickRepeatedly(target: Locator, intervalMs: number, ...steps: (() => Promise<unknown>)[]) {
-  const session = await target.page().context().newCDPSession(target.page());
-  const point = await centerOf(target);
-  const startMs = Date.now();
-  for (let at = 0; at <= steps.length; at++) {
-    const event = { ...point, clickCount: at + 1, timestamp: (startMs + at * intervalMs) / 1000 };
-    for (const type of ['mousePressed', 'mouseReleased'] as const)
-      await session.send('Input.dispatchMouseEvent', { type, button: 'left', ...event });
-    await steps[at]?.();
-  }
-}
-
 const doubleClick = (target: Locator, between: () => Promise<unknown>) => clickRepeatedly(target, 150, between);
-
-/** Stops the clock by which the page tells how long a button has been in its place. */
-const stopClock = (page: Page) => page.evaluate('{ const nowMs = performance.now(); performance.now = () => nowMs; }');
-const resumeClock = (page: Page) => page.evaluate('delete performance.now');
-
-/** Unlike a locator's click, this does not wait for the button to accept clicks. */
-async function clickAtOnce(target: Locator) {
-  const { x, y } = await centerOf(target);
-  await target.page().mouse.click(x, y);
-}
 
 const looksDisabled = (target: Locator) =>
   target.evaluate((element) => Number(element.ownerDocument.defaultView?.getComputedStyle(element).opacity) < 1);
@@ -100,10 +66,10 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
   }
 
   describe('a double click', () => {
-    it('switches Formatted once', async () => {
+    it('switches Formatted off and on again', async () => {
       const { page } = await open('{"a":1}');
       await doubleClick(button(page, 'Formatted'), () => see(page, '{"a":1}'));
-      expect(await textOf(page)).toBe('{"a":1}');
+      expect(await textOf(page)).toBe('{\n  "a": 1\n}');
     });
 
     it('leaves the focus where one click puts it', async () => {
@@ -113,11 +79,11 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       expect(await field(page, 'TTL in seconds').inputValue()).toBe('60');
     });
 
-    it('opens a folder, and not the row that takes its place', async () => {
-      await site.set('tree:branch:leaf:item', '');
-      const page = await site.open('#prefix=tree:');
-      await doubleClick(page.getByRole('link', { name: 'branch:' }), () => see(page, 'leaf:'));
-      expect(await page.evaluate('location.hash')).toMatch(/tree:branch:$/);
+    it('on New item leaves the focus in the Key field', async () => {
+      const page = await site.open('');
+      await doubleClick(page.getByRole('link', { name: 'New item' }), () => field(page, 'Key').waitFor());
+      await page.keyboard.type('typed');
+      expect(await field(page, 'Key').inputValue()).toBe('typed');
     });
 
     it('selects a word, and counts twice on the Next button of the search', async () => {
@@ -131,14 +97,6 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await page.keyboard.type('y');
       expect(await textOf(page)).toBe('new x y x');
     });
-  });
-
-  it('opens three folders for three clicks on one spot, 400 ms apart', async () => {
-    await site.set('walk:one:two:three:item', '');
-    const page = await site.open('#prefix=walk:');
-    const steps = ['two:', 'three:'].map((name) => () => see(page, name));
-    await clickRepeatedly(page.getByRole('link', { name: 'one:' }), 400, ...steps);
-    await expect.poll(() => page.evaluate('location.hash')).toMatch(/walk:one:two:three:$/);
   });
 
   it('shows Undo after a deletion without scrolling, in a low window', async () => {
@@ -170,7 +128,7 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await see(page, /^Saved/);
     });
 
-    it('ignores a click when it has just moved, but not the keyboard', async () => {
+    it('ignores a click when it has just moved, but not its shortcut', async () => {
       const { page, key } = await open('first');
       await page.setViewportSize({ width: 844, height: 340 });
       await field(page).fill('mine');
@@ -179,8 +137,8 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await site.set(key, 'theirs');
       await see(page, 'Stored version');
       await expectStrayClickIgnored(button(page, 'Save'));
-      await button(page, 'Overwrite with my version').press('Enter');
-      await see(page, /^Saved/);
+      await page.keyboard.press('Control+Enter');
+      await see(page, 'Nothing was changed');
     });
 
     it('ignores a click when a response has just brought it, and is not where Stop waiting was', async () => {
@@ -302,7 +260,6 @@ describe.skipIf(!hasBrowser)(`input on the data page (skipped without ${CHROMIUM
       await field(page).fill('second');
       await press(page, 'Save');
       await see(page, /^Saved/);
-      await page.locator('[type=submit][data-steady]').waitFor();
       await clickAtOnce(button(page, 'Save'));
       await page.keyboard.press('Control+Enter');
       expect(await page.getByRole('status').textContent()).toBe(`Saved ${key}.`);

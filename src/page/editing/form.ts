@@ -1,13 +1,13 @@
 import { unescapeBytes } from '../store/bytes.ts';
 import { fromEditable, isSameEditable, toEditable } from '../store/editable.ts';
-import type { Item } from '../store/reads.ts';
+import { type Item, KEY_BYTES_MAX } from '../store/reads.ts';
 import { type Draft, type Form, NEW_ITEM, type Obstacle, type Save } from './state.ts';
 import { fieldsIn, isLock, withFields } from './versions.ts';
 
 /** How the form of one item reacts to typing, and to new versions of that item. */
 
 /** The limits of the HTTP API, whose own modules need Node.js. */
-export const LIMITS = { keyBytes: 250, ttlSeconds: 1e10, flags: 0xffff_ffff, itemOverheadBytes: 59 };
+export const LIMITS = { keyBytes: KEY_BYTES_MAX, ttlSeconds: 1e10, flags: 0xffff_ffff, itemOverheadBytes: 59 };
 
 export const EMPTY_FORM: Form = {
   stored: undefined,

@@ -1,15 +1,6 @@
 import type { Item } from '../store/reads.ts';
 import { isTouch } from './changes.ts';
-import {
-  type Delete,
-  type Fields,
-  type Intent,
-  NEW_ITEM,
-  type Obstacle,
-  type Question,
-  type Save,
-  type Undo,
-} from './state.ts';
+import type { Delete, Fields, Intent, Obstacle, Question, Save, Undo } from './state.ts';
 import { conflictOf, differIn, fieldsIn, isLock, mayHaveExpired, remainingTtl } from './versions.ts';
 
 /** Decides what an intent means for the version that is stored now. Every attempt of a write is planned afresh. */
@@ -41,7 +32,8 @@ export function plan(intent: Intent, stored: Item | null, isBusy: boolean, nowMs
 function planSave(save: Save, stored: Item | null, isBusy: boolean): Plan {
   const { base, fields, accepted } = save;
   const edited = fieldsIn(fields);
-  if (stored && save.formKey === NEW_ITEM) return stop('exists');
+  const isNew = save.draft.key !== undefined;
+  if (stored && isNew) return stop('exists');
   // Writing a lock would change its token, and so break it.
   if (stored && isLock(stored)) return stop('locked');
   // Agreeing to recreate an item, or to replace its TTL, is not agreeing to overwrite another client's value.
@@ -49,7 +41,7 @@ function planSave(save: Save, stored: Item | null, isBusy: boolean): Plan {
   const conflict = conflictOf(edited, base, stored);
   if (conflict && conflict !== accepted && !isForced) return stop(stored ? 'changed' : 'missing');
   // Without an edit, there is something to store only for a typed key, or for a missing item that is still on screen.
-  const isCreation = !stored && (base !== null || save.formKey === NEW_ITEM);
+  const isCreation = !stored && (base !== null || isNew);
   if (edited.length === 0 && !isCreation) return stop('unedited');
   // The old TTL may have been down to its last second, and none at all would make a session permanent.
   if (!stored && base && base.ttl !== null && fields.ttl === undefined) return stop('needsTtl');

@@ -67,6 +67,7 @@ export type Intent = Save | Delete | Break | Undo;
 export interface Save {
   readonly kind: 'save';
   readonly key: Bytes;
+  /** The form that holds the draft. */
   readonly formKey: Bytes;
   readonly base: Item | null;
   readonly draft: Draft;
@@ -134,6 +135,8 @@ export type Obstacle =
   | 'badFlags'
   | 'needsTtl'
   | 'unreadable'
+  | 'needsFlags'
+  | 'rewritten'
   | 'changed'
   | 'missing'
   | 'exists'
@@ -143,7 +146,11 @@ export type Obstacle =
   | 'superseded'
   | 'expired';
 
-export type Notice = { readonly key: Bytes } & (
+export type Notice = {
+  readonly key: Bytes;
+  /** The write ended while the form of another item was open. */
+  readonly isLate?: boolean;
+} & (
   | { readonly kind: 'applied'; readonly intent: Intent; readonly change: Change }
   /** A read has shown the fields of a save whose outcome was unknown. */
   | { readonly kind: 'found'; readonly intent: Save }
@@ -165,7 +172,7 @@ export type Event =
   | Break
   | { readonly kind: 'open'; readonly key: Bytes | null }
   | { readonly kind: 'confirm'; readonly flags?: number }
-  | { readonly kind: 'cancel' | 'undo' | 'dismiss' }
+  | { readonly kind: 'new' | 'cancel' | 'undo' | 'dismiss' }
   | { readonly kind: 'polled'; readonly key: Bytes; readonly item: Item | null; readonly revision: number }
   /** The response to a read request, without an item if it failed. */
   | { readonly kind: 'read'; readonly item: Item | null | undefined }

@@ -57,6 +57,8 @@ export function step(state: State, event: Event, nowMs: number): Step {
   switch (event.kind) {
     case 'open':
       return { state: open(state, event.key) };
+    case 'new':
+      return { state: startNew(state) };
     case 'focus':
     case 'format':
     case 'edit':
@@ -101,13 +103,51 @@ function update(state: State, key: Bytes, changes: Partial<Form>): State {
   return { ...state, forms: new Map(state.forms).set(key, form) };
 }
 
-/** A notice ends when the user moves on, except that an unknown outcome has to be dismissed. */
-const moveOn = (state: State): State => (state.notice?.kind === 'unknown' ? state : { ...state, notice: null });
+/**
+ * A notice ends when the user moves on, except that an unknown outcome has to be dismissed. A late failure stays while
+ * the user works on other items, or the next keystroke would remove it before it has been read.
+ */
+function moveOn(state: State): State {
+  const { notice, openKey } = state;
+  const isFailure = notice?.kind === 'stopped' || notice?.kind === 'refused';
+  const stays = notice?.kind === 'unknown' || (isFailure && notice.isLate && notice.key !== openKey);
+  return stays ? state : { ...state, notice: null };
+}
 
 function open(state: State, openKey: Bytes | null): State {
   const { forms } = state.openKey === null ? state : update(state, state.openKey, { isFocused: false });
   const needed = [...forms].filter(([key, form]) => key === openKey || isEdited(form) || isWriting(state, key));
   return { ...(state.notice?.key === openKey ? state : moveOn(state)), openKey, forms: new Map(needed) };
+}
+
+/** Returns the pending write if it has come from the form for a new item. */
+function pendingCreation({ write }: State): Save | null {
+  return write?.intent.kind === 'save' && write.intent.formKey === NEW_ITEM ? write.intent : null;
+}
+
+/** False if the draft of a pending creation has nowhere to go, because its item has an unsaved edit of its own. */
+export function canStartNew(state: State): boolean {
+  const save = pendingCreation(state);
+  return save === null || !isEdited(formOf(state, save.key));
+}
+
+/** Frees the form for a new item. A pending creation may still fail, so its draft moves to the form of its own key. */
+function startNew(state: State): State {
+  const save = pendingCreation(state);
+  if (!state.write || !save || !canStartNew(state)) return state;
+  const form = formOf(state, NEW_ITEM);
+  const moved = { ...state, write: { ...state.write, intent: { ...save, formKey: save.key } } };
+  const unconfirmed =
+    form.unconfirmed?.save.key === save.key
+      ? { ...form.unconfirmed, save: { ...form.unconfirmed.save, formKey: save.key } }
+      : null;
+  return update(update(moved, NEW_ITEM, EMPTY_FORM), save.key, {
+    ...form,
+    stored: formOf(state, save.key).stored,
+    draft: { ...form.draft, key: undefined },
+    isFocused: false,
+    unconfirmed,
+  });
 }
 
 function observe(state: State, key: Bytes, stored: Item | null, nowMs: number): State {
@@ -217,7 +257,13 @@ function onRead(previous: State, item: Item | null | undefined, nowMs: number): 
     case 'stop':
       return finish(state, intent, { kind: 'stopped', key, obstacle: next.obstacle });
     case 'ask':
-      return finish({ ...state, question: next.question }, intent, null);
+      if (state.openKey === formKeyOf(intent)) return finish({ ...state, question: next.question }, intent, null);
+      // A dialog would take the keyboard from the item that the user has opened since.
+      return finish(state, intent, {
+        kind: 'stopped',
+        key,
+        obstacle: intent.kind === 'save' ? 'needsFlags' : 'rewritten',
+      });
     case 'change': {
       const change = { key, before, fields: next.fields, isBlind: isBusy && next.mayBeBlind };
       return {
@@ -266,6 +312,7 @@ function undoOf({ kind, key }: Intent, change: Change, result: Item | null): Sta
   return { kind: 'undo', key, change, result, isSuperseded: false, obstacle: null };
 }
 
-function finish(state: State, intent: Intent, notice: Notice | null): Step {
+function finish(state: State, intent: Intent, ending: Notice | null): Step {
+  const notice = ending && { ...ending, isLate: state.openKey !== null && state.openKey !== formKeyOf(intent) };
   return { state: update({ ...state, write: null, revision: state.revision + 1, notice }, formKeyOf(intent), {}) };
 }

@@ -2,7 +2,7 @@ import { countText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
 import { isEdited, LIMITS } from './form.ts';
 import { NEW_ITEM, type Notice, type Obstacle, type State, type Undo } from './state.ts';
-import { formOf, isWriting } from './step.ts';
+import { canStartNew, formOf, isWriting } from './step.ts';
 import { conflictOf, fieldsIn, isLock } from './versions.ts';
 
 /** Derives everything that the page says and offers from the state, so that no two parts can contradict each other. */
@@ -24,24 +24,24 @@ interface Status {
 }
 
 export function view(state: State) {
-  const { openKey, forms, write, question, notice, undo } = state;
+  const { openKey, forms, write, question, undo } = state;
   const form = openKey === null ? null : formView(state, openKey);
-  const hasDraft = form?.isEdited ?? false;
   return {
     form,
     question,
-    status: statusOf(state, hasDraft),
+    status: statusOf(state),
     unsavedKeys: [...forms].filter(([, each]) => isEdited(each)).map(([key]) => key),
     isBusy: write !== null,
+    canStartNew: canStartNew(state),
     canStopWaiting: write?.phase === 'committing' && write.delay !== undefined,
-    undo: undo?.obstacle === null && !write ? { key: undo.key, label: undoLabel(undo, notice) } : null,
+    undo: undo?.obstacle === null && !write ? { key: undo.key, label: undoLabel(undo, state) } : null,
   };
 }
 
-function undoLabel({ key, change: { before, fields } }: Undo, notice: Notice | null): string {
+function undoLabel({ key, change: { before, fields } }: Undo, { notice, openKey }: State): string {
   const isCreation = before === null;
-  if (notice?.kind === 'applied') return isCreation ? 'Undo and delete' : 'Undo';
-  // Without the notice of its write, a plain "Undo" would seem to refer to the open item, or to the typing.
+  if (notice?.kind === 'applied' && openKey === key) return isCreation ? 'Undo and delete' : 'Undo';
+  // Otherwise, a plain "Undo" would seem to refer to the open item, or to the typing.
   return `Undo ${isCreation ? 'and delete' : fields ? 'saving' : 'deleting'} ${keyText(key)}`;
 }
 
@@ -69,7 +69,7 @@ function formView(state: State, key: Bytes) {
   };
 }
 
-function statusOf(state: State, hasDraft: boolean): Status | null {
+function statusOf(state: State): Status | null {
   const { write, notice } = state;
   if (write) {
     const name = keyText(write.intent.key);
@@ -82,6 +82,7 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
   }
   if (notice === null) return null;
   const name = keyText(notice.key);
+  const hasDraft = isEdited(formOf(state, notice.key));
   switch (notice.kind) {
     case 'applied':
       return { tone: 'done', text: successText(state, notice, hasDraft) };
@@ -89,7 +90,7 @@ function statusOf(state: State, hasDraft: boolean): Status | null {
       return {
         tone: 'done',
         text: hasDraft
-          ? earlierEditText(name)
+          ? earlierEditText(state, notice.key)
           : text`${name} now has the edit that you saved. To revert it, ${UNDO_COMMAND}.`,
       };
     case 'stopped':
@@ -114,7 +115,8 @@ const UNDO_COMMAND = text`find the change's ID with ${CHANGES}, and run ${code('
 const FORCED_UNDO_COMMAND = text`${UNDO_COMMAND} with ${code('--force')}`;
 const VERBS = { save: 'Saved', delete: 'Deleted', break: 'Broke the lock', undo: 'Undid the change to' };
 
-const earlierEditText = (name: string) => text`Your earlier edit to ${name} is stored, but the one on screen is not.`;
+const earlierEditText = ({ openKey }: State, key: Bytes) =>
+  text`Your earlier edit to ${keyText(key)} is stored, but ${openKey === key ? 'the one on screen' : 'your later one'} is not.`;
 
 function successText(state: State, { key, intent, change }: Notice & { kind: 'applied' }, hasDraft: boolean): Text {
   const { stored } = formOf(state, key);
@@ -124,7 +126,7 @@ function successText(state: State, { key, intent, change }: Notice & { kind: 'ap
   const replacedUnseen =
     intent.kind === 'save' && fields?.value !== undefined && before && before.value !== intent.seenValue;
   const sentences = [
-    intent.kind === 'save' && hasDraft ? earlierEditText(keyText(key)) : `${VERBS[intent.kind]} ${keyText(key)}.`,
+    intent.kind === 'save' && hasDraft ? earlierEditText(state, key) : `${VERBS[intent.kind]} ${keyText(key)}.`,
     replacedUnseen && 'It replaced a newer value than the one you saw.',
     fields && stored === null
       ? 'It has since expired or been deleted.'
@@ -145,6 +147,8 @@ const OBSTACLE_TEXTS: Record<Obstacle, (name: string) => string | Text> = {
   badFlags: () => `The flags must be a whole number from 0 to ${LIMITS.flags}.`,
   needsTtl: (name) => `Choose an expiration before you recreate ${name}.`,
   unreadable: (name) => `${name} cannot be read at the moment. Try again.`,
+  needsFlags: (name) => `A client library has encoded ${name}. Open it and save again, to choose its flags.`,
+  rewritten: (name) => `Another client has just written ${name}. Open it, and delete it again if you still want to.`,
   changed: (name) => `${name} has changed in the meantime. Overwrite it, or discard your edit.`,
   missing: (name) => `${name} no longer exists.`,
   exists: (name) => `${name} already exists.`,

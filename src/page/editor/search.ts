@@ -42,20 +42,14 @@ function createPanel(view: EditorView): Panel {
   input.oninput = () =>
     view.dispatch({ effects: setSearchQuery.of(new SearchQuery({ search: input.value, literal: true })) });
   input.onkeydown = (event) => runKeys(view, event, 'search-field');
-  const button = (textContent: string, command: Command, className = '') =>
+  const button = (textContent: string, command: Command) =>
     Object.assign(document.createElement('button'), {
       type: 'button',
       textContent,
-      className,
       onclick: () => command(view),
     });
   const dom = Object.assign(document.createElement('div'), { className: 'cm-find' });
-  dom.append(
-    input,
-    button('Previous', findPrevious, 'repeats'),
-    button('Next', findNext, 'repeats'),
-    button('Close', closeSearchPanel),
-  );
+  dom.append(input, button('Previous', findPrevious), button('Next', findNext), button('Close', closeSearchPanel));
   dom.onkeydown = (event) => runKeys(view, event, 'search-panel');
 
   function update(): void {

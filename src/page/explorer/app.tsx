@@ -1,5 +1,5 @@
-import { useLayoutEffect } from 'preact/hooks';
-import { NEW_ITEM } from '../editing/state.ts';
+import { useLayoutEffect, useRef } from 'preact/hooks';
+import { NEW_ITEM, type State } from '../editing/state.ts';
 import { view as viewOf } from '../editing/view.ts';
 import { keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
@@ -14,7 +14,7 @@ import { Tabs, TopBar } from './top-bar.tsx';
 import { type Connection, useConnection } from './use-connection.ts';
 import { useEditing } from './use-editing.ts';
 import { type Polled, usePoll } from './use-poll.ts';
-import { replaceRoute, useRoute } from './use-route.ts';
+import { currentRoute, replaceRoute, useRoute } from './use-route.ts';
 
 export function App() {
   const { connection, polled, retries, retry } = useConnection();
@@ -41,7 +41,7 @@ const LOGGED_OUT = { user: null, grants: { read: [], write: [] } };
 function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }: Props) {
   const route = useRoute();
   const { state, dispatch, stopWaiting } = useEditing(send);
-  const { revision, notice } = state;
+  const { revision } = state;
   const openKey = route.view === 'new' ? NEW_ITEM : route.key || null;
   const title = route.view === 'locks' ? 'Locks' : 'Keys';
 
@@ -52,7 +52,7 @@ function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }
     if (!signal.aborted) dispatch({ kind: 'polled', key: route.key, item, revision });
     return item;
   });
-  const polls = [itemPoll, listing.polled, identityPoll];
+  const polls = [itemPoll, listing, identityPoll];
   const loggedOut = polls.find((poll) => poll.state === 'loggedOut');
   const denied = polls.find((poll) => poll.state === 'denied');
   const problem = loggedOut ?? denied ?? polls.find((poll) => poll.state !== 'live' && poll.state !== 'loading');
@@ -71,11 +71,7 @@ function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }
     const [prefix, ...others] = identity.grants.read;
     if (prefix && others.length === 0 && location.hash === '') replaceRoute({ ...route, prefix });
   }, []);
-  useLayoutEffect(() => {
-    const isStored = notice?.kind === 'applied' || notice?.kind === 'found';
-    const isCreated = isStored && notice.intent.kind === 'save' && notice.intent.formKey === NEW_ITEM;
-    if (isCreated && openKey === NEW_ITEM) replaceRoute(routeOfKey(route, notice.key));
-  }, [notice]);
+  useCreatedItem(state);
   useLayoutEffect(() => {
     document.title = `${keyText(route.key) || title} – ${identity.cluster.name}`;
     window.onbeforeunload = view.unsavedKeys.length > 0 || view.isBusy ? () => true : null;
@@ -83,14 +79,14 @@ function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }
 
   return (
     <>
-      <TopBar state={(problem ?? listing.polled).state} identity={identity}>
+      <TopBar state={(problem ?? listing).state} identity={identity}>
         <Tabs {...props} />
       </TopBar>
       <main data-layout={view.form ? 'item' : route.view === 'locks' ? 'locks' : 'keys'}>
         <h1 class="skip">{title}</h1>
         {problem && <ReadProblem polled={problem} retry={retry} readable={readable} />}
         <div class="panes">
-          {!loggedOut && <ListingPane {...props} {...listing} title={title} />}
+          {!loggedOut && <ListingPane {...props} polled={listing} title={title} />}
           {view.form && <ItemPane key={view.form.key} {...props} form={view.form} />}
           {hasAccess && !view.form && route.view === 'keys' && <p class="item empty">Select a key to see its value.</p>}
         </div>
@@ -99,4 +95,20 @@ function Explorer({ identity: lastIdentity, send, identityPoll, retries, retry }
       </main>
     </>
   );
+}
+
+/** Shows a created item in place of its form. The list moves to its folder, unless the user has turned to the list. */
+function useCreatedItem({ write, notice }: State): void {
+  const fragmentAtWrite = useRef('');
+  useLayoutEffect(() => {
+    if (write) fragmentAtWrite.current = location.hash;
+  }, [write === null]);
+  useLayoutEffect(() => {
+    const route = currentRoute();
+    const isStored = notice?.kind === 'applied' || notice?.kind === 'found';
+    const isCreated = isStored && notice.intent.kind === 'save' && notice.intent.formKey === NEW_ITEM;
+    if (!isCreated || route.view !== 'new') return;
+    const usesList = location.hash !== fragmentAtWrite.current || document.querySelector('.listing :focus');
+    replaceRoute(usesList ? { ...route, view: 'keys', key: notice.key } : routeOfKey(route, notice.key));
+  }, [notice]);
 }

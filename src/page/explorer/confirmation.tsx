@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../editing/state.ts';
 import { keyText } from '../store/bytes.ts';
+import { Button } from './button.tsx';
 import { avoidLastClick } from './clicks.ts';
 import type { Dispatch } from './use-editing.ts';
 
@@ -11,7 +12,7 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
     const element = dialog.current;
     if (element === null) return;
     element.showModal();
-    avoidLastClick(element, [...element.querySelectorAll('.danger, .primary')]);
+    avoidLastClick(element);
     // Unlike removing the dialog, closing it gives the focus back.
     return () => element.close();
   }, []);
@@ -24,22 +25,19 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
       <h2 id="question">{title}</h2>
       {body}
       <div class="actions">
-        <button type="button" onClick={cancel}>
-          Cancel
-        </button>
-        <button
-          type="button"
+        <Button onClick={cancel}>Cancel</Button>
+        <Button
           class={['danger', question.kind !== 'encoded' && 'primary', isUnexpected && 'writes']
             .filter(Boolean)
             .join(' ')}
           onClick={() => dispatch({ kind: 'confirm' })}
         >
           {action}
-        </button>
+        </Button>
         {question.kind === 'encoded' && (
-          <button type="button" class="writes primary" onClick={() => dispatch({ kind: 'confirm', flags: 0 })}>
+          <Button class="writes primary" onClick={() => dispatch({ kind: 'confirm', flags: 0 })}>
             Save with flags 0
-          </button>
+          </Button>
         )}
       </div>
     </dialog>

@@ -4,6 +4,7 @@ import { type Comparison, comparableText, compare } from '../editor/comparison.t
 import { DifferenceView } from '../editor/difference.ts';
 import type { Bytes } from '../store/bytes.ts';
 import type { Editable } from '../store/editable.ts';
+import { Button } from './button.tsx';
 import { useSettled } from './use-settled.ts';
 
 const WARNINGS = {
@@ -19,9 +20,11 @@ const UNASKED_DIFFERENCE_BYTES_MAX = 128 * 1024;
 
 export function Conflict({
   form: { conflict, stored, base, draft },
+  isBusy,
   overwrite,
 }: {
   form: FormView;
+  isBusy: boolean;
   overwrite: () => void;
 }) {
   const [wantsDifference, setWantsDifference] = useState(false);
@@ -33,17 +36,15 @@ export function Conflict({
         <strong>{WARNINGS[conflict]}</strong> {needsTtl && 'To recreate it, choose an expiration below.'}
         {stored && !draft.value && 'Its value is kept either way.'}
       </p>
-      <button type="button" class="writes" onClick={overwrite}>
+      <Button class="writes" disabled={isBusy} onClick={overwrite}>
         {stored ? 'Overwrite' : 'Recreate'} with my version
-      </button>
+      </Button>
       {stored &&
         draft.value &&
         (wantsDifference || stored.size <= UNASKED_DIFFERENCE_BYTES_MAX ? (
           <Difference stored={stored.value} mine={draft.value} />
         ) : (
-          <button type="button" onClick={() => setWantsDifference(true)}>
-            Show the difference
-          </button>
+          <Button onClick={() => setWantsDifference(true)}>Show the difference</Button>
         ))}
     </div>
   );

@@ -5,6 +5,7 @@ import type { TextEditor } from '../editor/text-editor.ts';
 import { type Bytes, encodeUtf8, keyText, unescapeBytes } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
 import { SEPARATORS } from '../store/route.ts';
+import { Button } from './button.tsx';
 import { markSteady } from './clicks.ts';
 import { Conflict } from './conflict.tsx';
 import { prefixesText } from './notices.tsx';
@@ -32,12 +33,13 @@ export function ItemForm({
   }
   const fieldProps = { form, edit, isReadOnly: !canWrite || form.isFrozen };
   const editor = useRef<TextEditor | null>(null);
-  const saveButton = useRef<HTMLButtonElement>(null);
+  const element = useRef<HTMLFormElement>(null);
   const canSave = canWrite && form.isEdited && !view.isBusy;
   const save = (accepted: FormView['conflict']) =>
     dispatch({ kind: 'save', accepted, itemBytesMax: identity.itemBytesMax });
   useLayoutEffect(() => {
-    if (saveButton.current && hasInput.current) markSteady(saveButton.current);
+    const saveButton = element.current?.querySelector<HTMLElement>('[type=submit]');
+    if (saveButton && hasInput.current) markSteady(saveButton);
     hasInput.current = false;
   });
 
@@ -46,36 +48,39 @@ export function ItemForm({
     if (canSave) save(null);
   }
 
-  /** Enter in a field submits the form, which would create an empty item before its value has been typed. */
-  function moveToMissingValue(event: KeyboardEvent) {
+  /**
+   * Enter in a field saves, unless that would create an empty item before its value has been typed. Left to the
+   * browser, it would do nothing while Save is disabled for having moved.
+   */
+  function onEnter(event: KeyboardEvent) {
     if (event.key !== 'Enter' || event.isComposing || !(event.target instanceof HTMLInputElement)) return;
-    if (form.base || form.draft.value) return;
+    if (form.base || form.draft.value) return onSubmit(event);
     event.preventDefault();
     editor.current?.focus();
   }
 
   return (
-    <form class="editor" onSubmit={onSubmit} onKeyDown={moveToMissingValue}>
+    <form ref={element} class="editor" onSubmit={onSubmit} onKeyDown={onEnter}>
       {isNew && <KeyField {...fieldProps} text={newKey} writable={identity.grants.write} />}
       <ValueField {...fieldProps} dispatch={dispatch} editor={editor} />
-      {canWrite && <Conflict form={form} overwrite={() => save(form.conflict)} />}
+      {canWrite && <Conflict form={form} isBusy={view.isBusy} overwrite={() => save(form.conflict)} />}
       <div class="controls">
         {canWrite ? <MetadataFields {...fieldProps} /> : <small>You have read-only access to this item.</small>}
         <div class="actions">
           {form.isEdited && (
-            <button type="button" disabled={view.isBusy} onClick={() => dispatch({ kind: 'discard' })}>
+            <Button disabled={view.isBusy} onClick={() => dispatch({ kind: 'discard' })}>
               Discard edit
-            </button>
+            </Button>
           )}
           {canWrite && !isNew && form.stored && !form.lock && (
-            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
+            <Button class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
               Delete
-            </button>
+            </Button>
           )}
           {canWrite && (
-            <button ref={saveButton} type="submit" class="writes primary" title="Ctrl+Enter" aria-disabled={!canSave}>
+            <Button type="submit" class="writes primary" title="Ctrl+Enter" disabled={!canSave}>
               {form.base ? 'Save' : 'Create'}
-            </button>
+            </Button>
           )}
         </div>
       </div>
@@ -96,6 +101,7 @@ function KeyField({ edit, isReadOnly, text, writable }: FieldProps & { text: str
       <label>
         Key
         <input
+          name="key"
           value={text}
           readOnly={isReadOnly}
           autocapitalize="off"
@@ -115,17 +121,22 @@ function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly
   // A missing item has no expiration to keep. If it had one, nothing is preselected.
   const { ttl = !stored && (base?.ttl ?? null) === null ? null : undefined } = draft;
   const ttlInput = useRef<HTMLInputElement>(null);
-  const choices = useRef<HTMLFieldSetElement>(null);
+  const wantsFocus = useRef(false);
   // After a click on "Set TTL", typing replaces the suggestion. Returning to a draft must not move the focus.
   useLayoutEffect(() => {
-    if (!choices.current?.matches(':focus-within')) return;
+    if (!wantsFocus.current) return;
+    wantsFocus.current = false;
     ttlInput.current?.focus();
     ttlInput.current?.select();
-  }, [typeof ttl]);
+  });
+  function choose(chosen: Draft['ttl']) {
+    wantsFocus.current = true;
+    edit({ ttl: chosen });
+  }
   const choice = (name: string, isChosen: boolean, chosen: Draft['ttl']) => (
-    <button type="button" aria-pressed={isChosen} onClick={() => edit({ ttl: chosen })}>
+    <Button aria-pressed={isChosen} disabled={isReadOnly} onClick={() => choose(chosen)}>
       {name}
-    </button>
+    </Button>
   );
   const number = (name: string, field: 'ttl' | 'flags', text: string) => (
     <label class={field}>
@@ -142,7 +153,7 @@ function MetadataFields({ form: { draft, base, stored, flags }, edit, isReadOnly
   );
   return (
     <>
-      <fieldset ref={choices} disabled={isReadOnly}>
+      <fieldset>
         <legend>Expiration</legend>
         {stored && choice('Unchanged', ttl === undefined, undefined)}
         {choice('Never', ttl === null, null)}

@@ -8,6 +8,7 @@ import { ttlText } from '../store/formatting.ts';
 import { covers } from '../store/identity.ts';
 import type { Item } from '../store/reads.ts';
 import { linkTo } from '../store/route.ts';
+import { Button } from './button.tsx';
 import { ItemForm } from './item-form.tsx';
 import type { PageProps } from './props.ts';
 
@@ -18,9 +19,9 @@ export function ItemPane(props: PageProps & { form: FormView }) {
   const { write } = identity.grants;
   const canWrite = isNew ? write.length > 0 : covers(write, key);
   const pane = useRef<HTMLElement>(null);
-  // The list keeps the focus for its arrow keys, unless a narrow screen hides it.
+  // The list keeps the focus for its arrow keys and its search, unless a narrow screen hides it.
   useLayoutEffect(() => {
-    if (document.querySelector<HTMLElement>('.rows :focus')?.offsetParent) return;
+    if (document.querySelector<HTMLElement>('.listing :focus')?.offsetParent) return;
     pane.current?.querySelector<HTMLElement>(isNew ? 'input' : 'h2')?.focus();
   }, []);
 
@@ -55,9 +56,9 @@ export function ItemPane(props: PageProps & { form: FormView }) {
             This is a lock, held by <bdi>{keyText(lockValueOf(lock.value)) || 'a client with no label'}</bdi>.
           </p>
           {canWrite && (
-            <button type="button" class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
+            <Button class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'delete' })}>
               Break
-            </button>
+            </Button>
           )}
         </div>
       )}

@@ -4,7 +4,8 @@ import { ttlText } from '../store/formatting.ts';
 import type { Listing } from '../store/reads.ts';
 import { breadcrumbsOf, folderOf, linkTo, type Route } from '../store/route.ts';
 
-const folderLink = (route: Route, prefix: Bytes) => linkTo({ ...route, view: 'keys', key: '', match: '', prefix });
+const folderLink = (route: Route, prefix: Bytes) =>
+  linkTo({ ...route, view: 'keys', key: '', match: '', prefix, pages: [] });
 
 export function Breadcrumbs({ route }: { route: Route }) {
   return (

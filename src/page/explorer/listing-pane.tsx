@@ -1,39 +1,46 @@
-import { useLayoutEffect, useState } from 'preact/hooks';
+import { useRef } from 'preact/hooks';
 import { keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
-import { EMPTY_LISTING, type Listing, readListing, rowCount, startListing } from '../store/reads.ts';
-import { linkTo, type Route } from '../store/route.ts';
+import {
+  EMPTY_LISTING,
+  isSearchTooLong,
+  KEY_BYTES_MAX,
+  type Listing,
+  nextPageStart,
+  readListing,
+  rowCount,
+  startListing,
+} from '../store/reads.ts';
+import { changeRoute, linkTo, type Route } from '../store/route.ts';
+import { Button } from './button.tsx';
 import { Breadcrumbs, KeyList } from './key-list.tsx';
 import { LockTable } from './lock-table.tsx';
 import { prefixesText } from './notices.tsx';
 import type { PageProps } from './props.ts';
 import { Toolbar } from './toolbar.tsx';
-import { usePoll } from './use-poll.ts';
+import { type Polled, usePoll } from './use-poll.ts';
+import { replaceRoute } from './use-route.ts';
 
-/** Polls one page of the route's keys or locks. `turned` has the start of each page after the first. */
+/** Polls the route's page of keys or locks. */
 export function useListing({ route, identity, send }: Omit<PageProps, 'view' | 'dispatch'>, revision: number) {
-  const first = startListing(route, identity.grants.read);
-  const query = JSON.stringify(first);
-  const [visited, setVisited] = useState<{ query: string; turned: Listing[] }>({ query, turned: [] });
-  const setTurned = (turned: Listing[]) => setVisited({ query, turned });
-  useLayoutEffect(() => setTurned([]), [query]);
-  const turned = visited.query === query ? visited.turned : [];
-  const start = turned.at(-1) ?? first;
-  const polled = usePoll<Listing>(JSON.stringify(start), revision, (signal, _, onProgress) =>
+  const start = startListing(route, identity.grants.read);
+  return usePoll<Listing>(JSON.stringify(start), revision, (signal, _, onProgress) =>
     readListing(send, start, signal, onProgress),
   );
-  return { polled, turned, setTurned };
 }
 
-export function ListingPane(props: PageProps & ReturnType<typeof useListing> & { title: string }) {
-  const { route, polled, turned, setTurned, title } = props;
+export function ListingPane(props: PageProps & { polled: Polled<Listing>; title: string }) {
+  const { route, polled, title } = props;
   const listing = polled.last?.data ?? EMPTY_LISTING;
   const isComplete = polled.last !== undefined && !polled.last.isPartial;
   const rows = rowCount(listing);
   const isLocks = route.view === 'locks';
-  const hasPrevious = turned.length > 0;
-  const hasNext = isComplete && listing.next.length > 0;
-  const turn = () => hasNext && setTurned([...turned, { ...EMPTY_LISTING, next: listing.next }]);
+  const hasPrevious = route.pages.length > 0;
+  const next = isComplete ? nextPageStart(listing) : null;
+  // The buttons stay while a page loads, since one of them may have the focus.
+  const hasPages = useRef(false);
+  hasPages.current = hasPrevious || next !== null || (hasPages.current && !isComplete);
+  const turnTo = (pages: Route['pages']) => replaceRoute({ ...route, pages });
   return (
     <section class="listing" aria-label={title}>
       <Toolbar route={route} listing={listing} isComplete={isComplete} />
@@ -48,19 +55,14 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
           <p class="note">{hasPrevious ? 'There are no more after the previous page.' : <NoRows {...props} />}</p>
         )}
       </div>
-      {(hasNext || hasPrevious) && (
+      {hasPages.current && (
         <nav class="actions" aria-label="Pages">
-          <button
-            type="button"
-            class="repeats"
-            aria-disabled={!hasPrevious}
-            onClick={() => setTurned(turned.slice(0, -1))}
-          >
+          <Button disabled={!hasPrevious} onClick={() => turnTo(route.pages.slice(0, -1))}>
             Previous page
-          </button>
-          <button type="button" class="repeats" aria-disabled={!hasNext} onClick={turn}>
+          </Button>
+          <Button disabled={next === null} onClick={() => turnTo([...route.pages, next ?? ''])}>
             Next page
-          </button>
+          </Button>
         </nav>
       )}
     </section>
@@ -69,6 +71,7 @@ export function ListingPane(props: PageProps & ReturnType<typeof useListing> & {
 
 function NoRows({ route, identity }: PageProps) {
   const { view, prefix, match } = route;
+  if (isSearchTooLong(route)) return <>This search is too long. A key has at most {KEY_BYTES_MAX} bytes.</>;
   if (view === 'locks' || (prefix === '' && match === '')) {
     const [claim, things] = view === 'locks' ? ['No locks are held', 'locks'] : ['There are no items', 'items'];
     const { read } = identity.grants;
@@ -87,6 +90,6 @@ function NoRows({ route, identity }: PageProps) {
 function WiderSearch({ route }: { route: Route }) {
   const match = `*${route.match || route.prefix}*`.replace(/\*+/g, '*');
   return match === route.match ? null : (
-    <a href={linkTo({ ...route, prefix: '', match })}>Search for {keyText(match)}</a>
+    <a href={linkTo(changeRoute(route, { prefix: '', match }))}>Search for {keyText(match)}</a>
   );
 }

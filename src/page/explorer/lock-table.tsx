@@ -4,6 +4,7 @@ import { ttlText } from '../store/formatting.ts';
 import { covers } from '../store/identity.ts';
 import type { Lock } from '../store/reads.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
+import { Button } from './button.tsx';
 import type { PageProps } from './props.ts';
 
 const COLUMNS = ['Lock', 'Holder', 'Waiters', 'Expires in', 'Token'];
@@ -33,14 +34,9 @@ export function LockTable({ route, identity, view, dispatch, locks }: PageProps 
             <td data-label="Token">{lock.token}</td>
             <td>
               {covers(identity.grants.write, lock.key) && (
-                <button
-                  type="button"
-                  class="danger"
-                  disabled={view.isBusy}
-                  onClick={() => dispatch({ kind: 'break', ...lock })}
-                >
+                <Button class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'break', ...lock })}>
                   Break
-                </button>
+                </Button>
               )}
             </td>
           </tr>

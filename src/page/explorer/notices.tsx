@@ -3,6 +3,7 @@ import { listText, timeText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
+import { Button } from './button.tsx';
 import type { PageProps } from './props.ts';
 import { isRefused, type Polled } from './use-poll.ts';
 
@@ -24,11 +25,7 @@ export function ReadProblem({ polled: { state, why, last }, retry, readable = []
         <strong>You do not have access. {readable[0] && `You can read keys under ${prefixesText(readable)}.`}</strong>
       )}
       <p>{why}</p>
-      {isRefused(state) && (
-        <button type="button" onClick={retry}>
-          {state === 'loggedOut' ? 'Log in' : 'Try again'}
-        </button>
-      )}
+      {isRefused(state) && <Button onClick={retry}>{state === 'loggedOut' ? 'Log in' : 'Try again'}</Button>}
     </div>
   );
 }
@@ -47,9 +44,9 @@ export function StatusBar({ route, identity, view, dispatch, stopWaiting }: Page
       action();
     };
     return (
-      <button key={name} type="button" class={className} onClick={onClick}>
+      <Button key={name} class={className} onClick={onClick}>
         {name}
-      </button>
+      </Button>
     );
   };
   const elsewhere = view.unsavedKeys.filter((key) => key !== form?.key);

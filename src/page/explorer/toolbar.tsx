@@ -1,7 +1,8 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Listing } from '../store/reads.ts';
-import { linkTo, parseRoute, type Route, routeOfSearch, SEPARATORS, searchTextOf } from '../store/route.ts';
-import { replaceRoute } from './use-route.ts';
+import { changeRoute, linkTo, type Route, routeOfSearch, SEPARATORS, searchTextOf } from '../store/route.ts';
+import { Button } from './button.tsx';
+import { currentRoute, replaceRoute, useUserNavigation } from './use-route.ts';
 
 /** Avoids a listing for every keystroke. */
 const TYPING_PAUSE_MS = 150;
@@ -9,6 +10,7 @@ const TYPING_PAUSE_MS = 150;
 export function Toolbar({ route, listing, isComplete }: { route: Route; listing: Listing; isComplete: boolean }) {
   const [typed, setTyped] = useState('');
   const timer = useRef(0);
+  const field = useRef<HTMLInputElement>(null);
   const current = searchTextOf(route);
   const isLocks = route.view === 'locks';
   /** The search that typing has navigated to. Writing it back to the field would drop the keystrokes since. */
@@ -24,18 +26,28 @@ export function Toolbar({ route, listing, isComplete }: { route: Route; listing:
     const [[item], [prefix]] = [listing.items, listing.folders];
     if (entered !== current || !(item || isComplete)) return;
     setEntered(null);
-    if (item) location.hash = linkTo({ ...route, view: 'keys', key: item.key });
-    else if (prefix) location.hash = linkTo({ ...route, prefix });
+    if (item) {
+      // The item takes the focus only if the list does not have it.
+      field.current?.blur();
+      location.hash = linkTo({ ...route, view: 'keys', key: item.key });
+    } else if (prefix) location.hash = linkTo(changeRoute(route, { prefix }));
+  });
+  // A search that has not taken effect yet would undo what the user has done since.
+  useUserNavigation(() => {
+    clearTimeout(timer.current);
+    setEntered(null);
+    setTyped(searchTextOf(currentRoute()));
   });
 
   function search(text: string) {
-    const target = routeOfSearch(parseRoute(location.hash), text);
+    const target = routeOfSearch(currentRoute(), text);
     searched.current = searchTextOf(target);
     replaceRoute(target);
   }
 
   function onInput(text: string) {
     setTyped(text);
+    setEntered(null);
     clearTimeout(timer.current);
     timer.current = window.setTimeout(() => search(text), TYPING_PAUSE_MS);
   }
@@ -50,6 +62,7 @@ export function Toolbar({ route, listing, isComplete }: { route: Route; listing:
   return (
     <form class="toolbar" onSubmit={onSubmit}>
       <input
+        ref={field}
         type="search"
         aria-label={isLocks ? 'Prefix' : 'Prefix or pattern'}
         placeholder={isLocks ? 'Prefix' : 'Prefix or *pattern*'}
@@ -58,22 +71,19 @@ export function Toolbar({ route, listing, isComplete }: { route: Route; listing:
         autocomplete="off"
         spellcheck={false}
         onInput={({ currentTarget }) => onInput(currentTarget.value)}
+        onBlur={() => setEntered(null)}
       />
       {!isLocks && (
-        <fieldset
-          aria-label="Separator"
-          title="The separator that groups keys into folders"
-          disabled={route.match !== ''}
-        >
+        <fieldset aria-label="Separator" title="The separator that groups keys into folders">
           {SEPARATORS.map((separator) => (
-            <button
+            <Button
               key={separator}
-              type="button"
               aria-pressed={separator === route.separator}
-              onClick={() => replaceRoute({ ...route, separator })}
+              disabled={route.match !== ''}
+              onClick={() => replaceRoute(changeRoute(currentRoute(), { separator }))}
             >
               {separator || 'Flat'}
-            </button>
+            </Button>
           ))}
         </fieldset>
       )}

@@ -45,8 +45,14 @@ export function TopBar({ state, identity, children }: Props) {
   );
 }
 
-export function Tabs({ route, identity }: PageProps) {
-  const tabLink = (view: Route['view']) => linkTo({ ...route, view, key: '', prefix: '', match: '' });
+export function Tabs({ route, identity, view, dispatch }: PageProps) {
+  const tabLink = (tab: Route['view']) => linkTo({ ...route, view: tab, key: '', prefix: '', match: '', pages: [] });
+  function startNewItem() {
+    dispatch({ kind: 'new' });
+    // The form takes the focus by itself only if it is not open yet.
+    document.querySelector<HTMLElement>('[name=key]')?.focus();
+  }
+  const newItem = { href: linkTo(routeOfKey(route, NEW_ITEM)), onClick: startNewItem };
   return (
     <nav class="tabs" aria-label="Views">
       <a href={tabLink('keys')} aria-current={route.view !== 'locks'}>
@@ -56,7 +62,7 @@ export function Tabs({ route, identity }: PageProps) {
         Locks
       </a>
       {identity.grants.write.length > 0 && (
-        <a class="button" href={linkTo(routeOfKey(route, NEW_ITEM))}>
+        <a class="button" {...(view.canStartNew && newItem)}>
           New item
         </a>
       )}

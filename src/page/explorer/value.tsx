@@ -7,6 +7,7 @@ import { TextEditor } from '../editor/text-editor.ts';
 import { bytesOf, type Editable, fromEditable } from '../store/editable.ts';
 import { hexDump, isBinary } from '../store/formatting.ts';
 import { canFormatJson, isJsonContainer } from '../store/json.ts';
+import { Button } from './button.tsx';
 import type { Dispatch } from './use-editing.ts';
 import { useSettled } from './use-settled.ts';
 
@@ -64,14 +65,13 @@ export function ValueField(props: ValueProps) {
             {warning || hints.filter(Boolean).join(' ')}
           </small>
           {(isFormatted || canFormat) && (
-            <button
-              type="button"
+            <Button
               aria-pressed={isFormatted}
               disabled={isFormatted && error !== ''}
               onClick={() => dispatch({ kind: 'format', formatsJson: !isFormatted })}
             >
               Formatted
-            </button>
+            </Button>
           )}
         </footer>
       </div>

@@ -1,4 +1,4 @@
-import { type Bytes, encodeUtf8, percentEncode } from './bytes.ts';
+import { type Bytes, encodeUtf8, percentDecode, percentEncode } from './bytes.ts';
 import { requestJson, type Send } from './http.ts';
 import { covers } from './identity.ts';
 import type { Route } from './route.ts';
@@ -53,6 +53,9 @@ interface ListingBody {
 }
 
 const PAGE_ROWS = 100;
+/** The limits of the HTTP API, whose own modules need Node.js. */
+export const KEY_BYTES_MAX = 250;
+const PATTERN_BYTES_MAX = KEY_BYTES_MAX + 2;
 
 const bytesOf = (text = '', base64?: string): Bytes => (base64 === undefined ? encodeUtf8(text) : atob(base64));
 
@@ -60,9 +63,17 @@ function itemOf({ key, keyBase64, value, valueBase64, ...metadata }: ListedItem)
   return { ...metadata, key: bytesOf(key, keyBase64), value: bytesOf(value, valueBase64) };
 }
 
+const fixedStartOf = ({ prefix, match }: Route): Bytes => (match === '' ? prefix : match.replace(/\*.*/s, ''));
+
+/** A node would refuse it, with advice for users of the API. */
+export const isSearchTooLong = (route: Route): boolean =>
+  fixedStartOf(route).length > KEY_BYTES_MAX || route.match.length > PATTERN_BYTES_MAX;
+
 /** A node refuses a listing that reaches beyond the user's prefixes, so that becomes one listing for each of them. */
-export function startListing({ view, prefix, match, separator }: Route, readable: readonly Bytes[]): Listing {
-  const start = match === '' ? prefix : match.replace(/\*.*/s, '');
+export function startListing(route: Route, readable: readonly Bytes[]): Listing {
+  if (isSearchTooLong(route)) return EMPTY_LISTING;
+  const { view, match, separator, pages } = route;
+  const start = fixedStartOf(route);
   const isCovered = covers(readable, start);
   const granted = isCovered ? [] : readable.filter((each) => each.startsWith(start));
   // The search field takes any text, such as the middle of a key, so a prefix without a grant is not an error.
@@ -70,11 +81,20 @@ export function startListing({ view, prefix, match, separator }: Route, readable
   if (granted.length > 0 && view !== 'locks' && match === '' && separator !== '')
     return { ...EMPTY_LISTING, folders: granted };
   const filter = match === '' ? separator && `&separator=${separator}` : `&match=${percentEncode(match)}`;
-  const next = (granted.length > 0 ? granted : [start]).map((scope) => {
-    const query = `prefix=${percentEncode(scope)}&limit=${PAGE_ROWS}`;
+  const from = pages.at(-1)?.slice(0, KEY_BYTES_MAX) ?? '';
+  const scopes = (granted.length > 0 ? granted : [start]).filter((scope) => scope > from || from.startsWith(scope));
+  const next = scopes.sort().map((scope) => {
+    const query = `prefix=${percentEncode(scope)}${from > scope ? `&from=${percentEncode(from)}` : ''}&limit=${PAGE_ROWS}`;
     return view === 'locks' ? `/locks?${query}` : `/items?${query}&values=false${filter}`;
   });
   return { ...EMPTY_LISTING, next };
+}
+
+/** Returns the key at which the page after a complete one starts, or null if that was the last. */
+export function nextPageStart({ next: [path] }: Listing): Bytes | null {
+  if (path === undefined) return null;
+  const [, prefix = '', from = prefix] = /\?prefix=([^&]*)(?:&from=([^&]*))?/.exec(path) ?? [];
+  return percentDecode(from);
 }
 
 /** A node may end a page early, even with no rows, so this continues until it has a full page or the last one. */
@@ -111,6 +131,7 @@ function withPage(
 
 /** Returns null if the item does not exist. Downloads the value only if it has been written since `known`. */
 export async function readItem(send: Send, key: Bytes, signal: AbortSignal, known?: Item | null): Promise<Item | null> {
+  if (key.length > KEY_BYTES_MAX) return null;
   const path = `/items?key=${percentEncode(key)}${known ? '&values=false' : ''}`;
   const sentAtMs = Date.now();
   const listed = (await requestJson<ListingBody>(send, path, signal)).items?.[0];

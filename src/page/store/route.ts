@@ -9,6 +9,11 @@ export interface Route {
   readonly separator: (typeof SEPARATORS)[number];
   /** The open item; empty if there is none. */
   readonly key: Bytes;
+  /**
+   * The key at which each page after the first starts, up to the one on screen. Unlike a page number, a key keeps its
+   * place while others write. The earlier ones are for "Previous page", because keys cannot be listed backward.
+   */
+  readonly pages: readonly Bytes[];
 }
 
 export const SEPARATORS = [':', '/', ''] as const;
@@ -20,31 +25,42 @@ export function parseRoute(fragment: string): Route {
   const separator = SEPARATORS.find((known) => known === fields.get('separator')) ?? ':';
   const key = view === 'keys' ? (fields.get('key') ?? '') : '';
   const match = view === 'locks' ? '' : (fields.get('match') ?? '');
-  return { view, separator, key, match, prefix: fields.get('prefix') ?? folderOf(key, separator) };
+  const pages = pairs.filter(([, name]) => name === 'from').map(([, , value = '']) => percentDecode(value));
+  return { view, separator, key, match, pages, prefix: fields.get('prefix') ?? folderOf(key, separator) };
 }
 
-export function linkTo({ view, prefix, match, separator, key }: Route): string {
+export function linkTo({ view, prefix, match, separator, key, pages }: Route): string {
   const fields = [
     view !== 'keys' && `view=${view}`,
     key !== '' && `key=${percentEncode(key)}`,
     prefix !== folderOf(key, separator) && `prefix=${percentEncode(prefix)}`,
     match !== '' && `match=${percentEncode(match)}`,
     separator !== ':' && `separator=${separator}`,
+    ...pages.map((start) => `from=${percentEncode(start)}`),
   ];
   return `#${fields.filter(Boolean).join('&')}`;
 }
 
+/** A page belongs to its listing, so any other listing starts at its first page. */
+export function changeRoute(route: Route, changes: Partial<Route>): Route {
+  const changed = { ...route, ...changes };
+  return listingOf(changed) === listingOf(route) ? changed : { ...changed, pages: [] };
+}
+
+const listingOf = ({ view, prefix, match, separator }: Route) =>
+  JSON.stringify([view === 'locks', prefix, match, separator]);
+
 /** Returns the route that shows an item in its folder. The empty key stands for the form for a new item. */
 export function routeOfKey(route: Route, key: Bytes): Route {
-  if (key === '') return { ...route, view: 'new', key };
-  return { ...route, view: 'keys', key, match: '', prefix: folderOf(key, route.separator) };
+  if (key === '') return changeRoute(route, { view: 'new', key });
+  return changeRoute(route, { view: 'keys', key, match: '', prefix: folderOf(key, route.separator) });
 }
 
 /** Text with a `*` is a pattern, so a prefix that contains one has it escaped. Locks are listed only by prefix. */
 export function routeOfSearch(route: Route, text: string): Route {
-  if (route.view === 'locks') return { ...route, prefix: unescapeBytes(text.replace(/\*$/, '')) };
+  if (route.view === 'locks') return changeRoute(route, { prefix: unescapeBytes(text.replace(/\*$/, '')) });
   const bytes = unescapeBytes(text);
-  return text.includes('*') ? { ...route, prefix: '', match: bytes } : { ...route, prefix: bytes, match: '' };
+  return changeRoute(route, text.includes('*') ? { prefix: '', match: bytes } : { prefix: bytes, match: '' });
 }
 
 export const searchTextOf = ({ prefix, match }: Route): string =>

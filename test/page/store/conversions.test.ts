@@ -136,7 +136,7 @@ it('shows every key as it can be typed', () => {
 it('links to every key and prefix', () => {
   fc.assert(
     fc.property(bytes, bytes, fc.constantFrom(...SEPARATORS), (key, prefix, separator) => {
-      const route = { view: 'keys', key, prefix, match: key + prefix, separator } as const;
+      const route = { view: 'keys', key, prefix, match: key + prefix, separator, pages: [prefix, key] } as const;
       expect(parseRoute(new URL(linkTo(route), 'http://localhost').hash)).toEqual(route);
     }),
     RUNS,
