@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Cause, causeOf, NO_CAUSE } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import { highestLevelForProtocol, supportedVersions } from '../../base/versions.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -199,19 +200,21 @@ export class Bootstrap {
       .filter(({ id }) => id !== self && !clusterIds.has(id))
       .map(({ id }) => ({ id, ...this.#context.transport.problemOf(id) }));
     const absent = missing.length === 0 ? '' : `; ${describeMissingPeers(missing)}`;
+    const incomplete = `a new cluster is bootstrapped once all its initial members are connected${absent}`;
+    // A new node accepts every node in its file, so a connection to one says less than the refusal of a member.
+    if (missing.some(isRefusedAsUnknown)) return causeOf('unknownToPeers', incomplete);
     const members = [...clusterIds]
       .filter(
         ([id, cluster]) => cluster !== NO_CLUSTER || (lifecycles.get(id) ?? eligibility).lifecycle !== 'uninitialized',
       )
       .map(([id]) => id);
     if (members.length > 0) {
-      const belong = `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
+      const belong = `${nodesText(sortedIds(members))} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
       return causeOf('awaitingLeader', `${belong}: this node waits for its leader${absent}`);
     }
     if (missing.length === 0)
       return causeOf('bootstrapping', 'the initial members of this new cluster are about to bootstrap it');
-    const code = missing.some(isRefusedAsUnknown) ? 'unknownToPeers' : 'bootstrapping';
-    return causeOf(code, `a new cluster is bootstrapped once all its initial members are connected${absent}`);
+    return causeOf('bootstrapping', incomplete);
   }
 
   #isInCluster(): boolean {

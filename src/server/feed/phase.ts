@@ -107,6 +107,8 @@ export function membershipInView(id: number, view: ViewOfMembers): Membership {
     if (id === seenBy) return hasLeader ? 'learner' : 'voter';
     // This node may not have connected to all members yet.
     if (isMember || isListed(id)) return isMember && node?.reachable ? known : 'unknown';
+    // A member lists all the others, so only that member itself can be missing from the lists.
+    if (!node?.sample || !listsAsMember(node.sample, seenBy)) return 'outside';
   }
   // The members do not connect to a node that is not one of them, so it knows nothing of their state.
   if (id === seenBy && ownMembership === 'outside') return 'outside';

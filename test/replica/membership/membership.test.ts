@@ -114,6 +114,7 @@ describe('a node', () => {
       first = null as Configuration | null,
       remembered = null as boolean | null,
       ownAddress = null as NodeAddress | null,
+      connectionProblem = NO_PROBLEM,
     } = {},
   ) {
     const configuration =
@@ -142,7 +143,7 @@ describe('a node', () => {
           return true;
         }),
         isUp: () => true,
-        problemOf: () => NO_PROBLEM,
+        problemOf: () => connectionProblem,
         setPeers(peers: readonly PeerAddress[]) {
           linked = peers.map(({ id }) => id);
         },
@@ -637,6 +638,13 @@ describe('a node', () => {
     linkUp(1, CLUSTER);
     membership.receive(1, news('normal', [1, SELF]));
     expect(health.problem.text).toBe('node 1 belongs to a cluster: this node waits for its leader');
+  });
+
+  it('reports that the members refuse it, even while a node that was just added is connected', () => {
+    const connectionProblem = { problem: 'refused', refused: true, refusal: 'unknownPeer' } as const;
+    begin('uninitialized', { initialMembers: [1, SELF, 5], connectionProblem });
+    linkUp(5, CLUSTER);
+    expect(health.problem.code).toBe('unknownToPeers');
   });
 
   it('becomes isolated after a long time without a leader, and then reports unknown nodes', () => {

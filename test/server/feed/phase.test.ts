@@ -30,6 +30,12 @@ it.each<[string, Partial<ClusterView>, TestNode[], string[]]>([
   ],
   ['a new node, by itself, while its promotion is saved', { seenBy: 2 }, [leader, empty], ['leader', 'learner']],
   ['a new node, by a waiting one', { seenBy: 2, voters: [] }, [empty, refused], ['learner', 'not a member']],
+  [
+    'a waiting node that is not connected, by a new one that does not know the members yet',
+    { seenBy: 2, voters: [] },
+    [leader, empty, { sample: null, reachable: false, pending: true }],
+    ['leader', 'learner', 'not a member'],
+  ],
   ['a member that has not reported yet', {}, [leader, { sample: null, pending: true }], ['leader', 'not known yet']],
   [
     'a restored node that waits for its members',
