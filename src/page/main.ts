@@ -1,5 +1,6 @@
 import type { ClusterView } from '../server/feed/types.ts';
 import type { FeedRefusal } from './model/disconnection.ts';
+import { isNewIncarnation, recordIncarnation, UNKNOWN_INCARNATION } from './model/incarnation.ts';
 import { connectToFeed } from './view/connection.ts';
 import { showDataLink } from './view/data-link.ts';
 import { createElectionDiagram } from './view/election-diagram.ts';
@@ -33,6 +34,7 @@ const renderers = [
   createElectionDiagram(),
 ];
 let lastView: ClusterView | null = null;
+let incarnation = UNKNOWN_INCARNATION;
 let isDisconnected = false;
 let lastRefusal: FeedRefusal | null = null;
 let isFramePending = false;
@@ -53,6 +55,10 @@ function renderPage(): void {
 
 connectToFeed(
   (view) => {
+    const isReplaced = isNewIncarnation(incarnation, view);
+    incarnation = recordIncarnation(isReplaced ? UNKNOWN_INCARNATION : incarnation, view);
+    // Every section holds some of the previous cluster's past, and the feed sends the new one's only to a new watcher.
+    if (isReplaced) return location.reload();
     isDisconnected = false;
     lastView = view;
     timeline.record(view);

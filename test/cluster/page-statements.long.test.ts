@@ -1,8 +1,10 @@
+import { copyFileSync } from 'node:fs';
 import { get } from 'node:http';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, onTestFinished } from 'vitest';
-import { tracedElection } from '../page/elections.ts';
+import { failover, splitVote, tracedElection } from '../page/elections.ts';
 import { viewWith } from '../page/views.ts';
 import { sampleWith } from '../server/feed/samples.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
@@ -18,6 +20,9 @@ const REFRESH_MS = 1_100;
 /** How old the samples in a view can be, plus the longest delay before a node retries a connection. */
 const VIEW_AGE_MS_MAX = 2_500;
 const DATA_MB = 40;
+/** Enough that a new node stays a learner for several views. */
+const REPLAYED_MB = 20;
+const HALF_MB = 'x'.repeat(500_000);
 const WATCHERS_MAX = 16;
 
 /** Runs in the browser, and reports the statements of every frame. */
@@ -91,6 +96,24 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
       await cluster.ended(4);
       await log.untilSaid([leader], /^All 3 nodes are serving/);
     }));
+
+  it.each(['with', 'without'])('calls a node that was started %s --join not a member while another is added', (flag) =>
+    watch({ spares: 2 }, async (cluster, log) => {
+      const client = await cluster.connect(await cluster.leader());
+      for (let i = 0; i < REPLAYED_MB * 2; i++) await client.set(`key-${i}`, HALF_MB);
+      for (const id of [4, 5]) copyFileSync(cluster.operatorFile, join(cluster.folder, `cluster-${id}.json`));
+      await Promise.all([4, 5].map((id) => cluster.start(id, flag === 'with')));
+      for (const id of [4, 5]) await log.open(id);
+      await log.untilSaid([0, 4, 5], /^Node 5: not a member$/);
+      await log.untilSaid([4, 5], /^Node . is not a member\.$/);
+      const sinceMs = Date.now();
+      await cluster.command('member', 'add', '4');
+      await log.untilSaid([4], /^All 4 nodes are serving/);
+      await log.untilRefreshed([4, 5]);
+      // For a moment, node 4 has no connections at all, because it reconnects with the id of its new cluster.
+      expect.soft(log.said(/^Node 5(:| is) (?!not a member|not known yet|not connected)/, sinceMs)).toEqual([]);
+    }),
+  );
 
   it('is true while the leader is killed and restarted, and the majority is lost', () =>
     watch({}, async (cluster, log) => {
@@ -185,6 +208,63 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
       body: `event: cluster\ndata: ${JSON.stringify(view)}\n\n`,
     });
 
+    /** Opens a page whose feed the test supplies. `send` resolves once the view is drawn. */
+    async function openFedPage() {
+      const page = await newPage();
+      // Keeps the stream open, because a page that is disconnected draws nothing.
+      await page.addInitScript(`window.EventSource = class extends EventTarget {
+        constructor() {
+          super();
+          window.deliver = (data) => this.dispatchEvent(new MessageEvent('cluster', { data }));
+        }
+      }`);
+      await page.goto(urlOf(cluster, 1));
+      const deliver = (view: object) => page.evaluate(`deliver(${JSON.stringify(JSON.stringify(view))})`);
+      async function send(view: object): Promise<void> {
+        await deliver(view);
+        await page.evaluate('new Promise(requestAnimationFrame)');
+      }
+      return { page, deliver, send };
+    }
+
+    /** Returns a view in which the nodes follow `leader` in `term`, and still have `traces`. */
+    function viewAfter(term: number, leader: number, traces: ReturnType<typeof failover>[], clusterId = '01') {
+      const nodes = THREE.map((id) => ({
+        sample: sampleWith({ term, leader, electionSteps: traces.flatMap((each) => each.get(id) ?? []) }),
+      }));
+      return viewWith({ term, leader, clusterId }, nodes);
+    }
+    const electionOn = (page: Page) => page.locator('#election').innerText();
+
+    it('keeps the last election after its winner has restarted and forgotten it', async () => {
+      const { page, send } = await openFedPage();
+      await send(viewAfter(16, 3, [failover(0), splitVote(9_000)]));
+      await send(viewAfter(16, 3, [failover(0)]));
+      expect(await electionOn(page)).toMatch(/^The last election.*started term 16/s);
+    });
+
+    it('does not call an election the last if a later one cannot be drawn', async () => {
+      const { page, send } = await openFedPage();
+      await send(viewAfter(16, 3, [failover(0)]));
+      expect(await electionOn(page)).toMatch(/^An earlier election.*started term 15/s);
+    });
+
+    it('forgets the past of a cluster that was started over', async () => {
+      const { page, deliver, send } = await openFedPage();
+      await send(viewAfter(16, 3, [splitVote(0)]));
+      const next = viewAfter(15, 2, [failover(9_000)], '02');
+      await Promise.all([page.waitForEvent('load'), deliver(next)]);
+      await send(next);
+      expect(await electionOn(page)).toMatch(/^The last election.*started term 15/s);
+    });
+
+    it('shows no term and no commit index while it knows only nodes without data', async () => {
+      const { page, send } = await openFedPage();
+      const sample = sampleWith({ role: 'uninitialized', leader: null, term: 0, commitIndex: 0 });
+      await send(viewWith({ voters: [], leader: null, term: 0 }, [{ sample }]));
+      expect(await page.locator('#term, #committed').allTextContents()).toEqual(['–', '–']);
+    });
+
     it('names the cause if the node has too many watchers, and recovers', async () => {
       const streams = Array.from({ length: WATCHERS_MAX }, () => get(`${urlOf(cluster, 1)}events`, { agent: false }));
       const closeStreams = () => streams.map((stream) => stream.on('error', () => {}).destroy());
@@ -218,16 +298,8 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
         { sample: sampleWith({ leader: 2, elections, incidents: [transfer] }) },
         { sample: sampleWith({ role: 'leader', leader: 2, elections, electionSteps }) },
       ]);
-      const page = await newPage();
-      // Keeps the stream open, because a page that is disconnected draws nothing.
-      await page.addInitScript(`window.EventSource = class extends EventTarget {
-        constructor() {
-          super();
-          const data = ${JSON.stringify(JSON.stringify(view))};
-          setInterval(() => this.dispatchEvent(new MessageEvent('cluster', { data })), 200);
-        }
-      }`);
-      await page.goto(urlOf(cluster, 1));
+      const { page, send } = await openFedPage();
+      await send(view);
       await page.locator('.incidents span').first().waitFor();
       expect(await page.locator('.incidents span').allTextContents()).toEqual([
         'Node 2 was elected leader for term 5.',
@@ -303,7 +375,7 @@ class StatementLog {
 async function storeData(cluster: Cluster): Promise<void> {
   const leader = await cluster.leader();
   const client = await cluster.connect(leader);
-  const value = 'x'.repeat(500_000);
   const hasCompacted = async () => ((await cluster.status(leader))?.firstLogIndex ?? 0) > 1;
-  for (let i = 0; i < DATA_MB * 2 || !(await hasCompacted()); i++) await client.set(`key-${i % (DATA_MB * 2)}`, value);
+  for (let i = 0; i < DATA_MB * 2 || !(await hasCompacted()); i++)
+    await client.set(`key-${i % (DATA_MB * 2)}`, HALF_MB);
 }

@@ -124,6 +124,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
         lagEntries: id === leaderAt(endMs) ? Math.max(0, Math.round(9 * Math.sin(endMs / 11_000))) : null,
         away: isWithoutNode1 ? [1] : [],
         ...storeAt(endMs),
+        ready: true,
       };
     });
     return { stepMs: 10_000, newestMs: 10_000, points };

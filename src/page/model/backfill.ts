@@ -1,6 +1,14 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { sumHistograms } from './histogram.ts';
-import { gapPoint, HISTORY_WINDOW_MS, type History, type HistoryPoint, type Outage, quantilesOf } from './history.ts';
+import {
+  gapPoint,
+  HISTORY_WINDOW_MS,
+  type History,
+  type HistoryPoint,
+  hideMinorityRequests,
+  type Outage,
+  quantilesOf,
+} from './history.ts';
 
 /**
  * Backfills the charts from each node's recorded past, for the time before the page was opened or while it was
@@ -64,15 +72,16 @@ function toOutages({ outages }: ReportedHistory, steps: readonly HistoryStep[], 
 }
 
 /** Adds points for the periods that the page did not observe live. */
-export function backfillHistory(history: History, pasts: HistoriesByNode): History {
-  const observed = history.points.filter((point) => !point.isBackfilled && point.readsPerSecond !== null);
+export function backfillHistory(history: History, pasts: HistoriesByNode, voters: ClusterView['voters']): History {
+  if (pasts.size === 0) return history;
+  const observed = history.points.filter((point) => !point.isBackfilled && point.reporters.length > 0);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
   const stepMs = Math.max(...[...pasts.values()].map((backfilled) => backfilled.stepMs));
   const backfilled: HistoryPoint[] = [];
   for (let atMs = nowMs - HISTORY_WINDOW_MS + stepMs; atMs <= nowMs; atMs += stepMs) {
     if (observed.some((point) => point.atMs > atMs - stepMs && point.atMs <= atMs)) continue;
     const point = buildPointEndingAt(atMs, stepMs, pasts);
-    if (point !== null) backfilled.push(point);
+    if (point !== null) backfilled.push(hideMinorityRequests(point, voters));
     else if (backfilled.length > 0) backfilled.push({ ...gapPoint(atMs), isBackfilled: true });
   }
   if (backfilled.length === 0) return history;
@@ -110,6 +119,7 @@ function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode
   const { items = null, storeBytes = null } = storeSizePoint(found.map(({ point }) => point)) ?? {};
   return {
     ...{ atMs, items, storeBytes, isBackfilled: true, durations: { boundsMs, reads, writes } },
+    reporters: found.map(({ id }) => id),
     readsPerSecond: rate((point) => point.reads),
     writesPerSecond: rate((point) => point.writes),
     ...{ readMs: quantilesOf(boundsMs, reads), writeMs: quantilesOf(boundsMs, writes) },
@@ -118,13 +128,10 @@ function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode
   };
 }
 
-/**
- * Chooses the point to take the store size from: the leader's if it has one, and otherwise the largest, because a new
- * or wiped node starts out empty.
- */
+/** Chooses the point to take the store size from: that of a ready node, and preferably the leader's. */
 function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
-  const sized = [...points].sort((a, b) => b.items - a.items);
-  return sized.find(({ lagEntries }) => lagEntries !== null) ?? sized[0];
+  const current = points.filter(({ ready }) => ready);
+  return current.find(({ lagEntries }) => lagEntries !== null) ?? current[0];
 }
 
 function findNodePointAt(id: number, { steps, boundsMs }: NodeHistory, momentMs: number): MatchedPoint[] {

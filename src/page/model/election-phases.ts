@@ -1,4 +1,5 @@
 import { capitalize, formatCountWithNoun, nodesText } from '../../base/format.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import type { Campaign, Election, LeaderLossCause } from './election.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
@@ -15,24 +16,23 @@ export interface ElectionPhase {
 }
 
 export function electionPhases(election: Election): ElectionPhase[] {
-  const { winner, causes, otherCampaigns, omittedCampaigns, electedMs, committedMs } = election;
+  const { winner, causes, otherCampaigns, omittedCampaigns, firstCampaignMs, electedMs, committedMs } = election;
   const rivals = otherCampaigns.filter(({ endedMs }) => endedMs >= winner.startMs);
   const failed = otherCampaigns.filter((campaign) => !rivals.includes(campaign));
   const preVoteStartMs = Math.min(winner.startMs, ...rivals.map(({ startMs }) => startMs));
-  const firstAttemptMs = Math.min(preVoteStartMs, ...failed.map(({ startMs }) => startMs));
   const candidateMs = winner.candidateMs ?? preVoteStartMs;
   const leaderLosses = causes.filter(({ what }) => what !== 'invited');
   const hadPreVote = winner.preVotes.length > 0;
   return [
     ...(leaderLosses.length === 0
       ? []
-      : [{ name: 'Wait', fromMs: 0, toMs: firstAttemptMs, text: describeLeaderLoss(leaderLosses) }]),
-    ...(failed.length === 0
+      : [{ name: 'Wait', fromMs: 0, toMs: firstCampaignMs, text: describeLeaderLoss(leaderLosses) }]),
+    ...(failed.length + omittedCampaigns === 0
       ? []
       : [
           {
             name: isSplitVote(failed) ? 'Split vote' : 'No majority',
-            fromMs: firstAttemptMs,
+            fromMs: firstCampaignMs,
             toMs: preVoteStartMs,
             text: describeFailedCampaigns(failed, omittedCampaigns, winner.node),
           },
@@ -74,7 +74,7 @@ function describeFailedCampaigns(failed: readonly Campaign[], omittedCampaigns: 
   const more =
     omittedCampaigns === 0
       ? ''
-      : `${formatCountWithNoun(omittedCampaigns, 'earlier attempt')} failed to get a majority.`;
+      : `At least ${formatCountWithNoun(omittedCampaigns, 'earlier attempt')} failed to get a majority.`;
   return joinSentences(more, ...attempts, `After another timeout, node ${next} campaigned.`);
 }
 
@@ -104,7 +104,7 @@ function describeVote({ winner, term, causes, voters }: Election, rivals: readon
     sentenceAbout(candidates, 'also campaigned.'),
     sentenceAbout(votes, `granted ${votes.length === 1 ? 'its vote' : 'their votes'}.`),
     'Votes are written to disk before they count, so no node can vote twice in a term.',
-    `With ${votes.length + 1} of ${voters} votes, node ${node} became the leader.`,
+    `With ${votes.length + 1} of ${formatCountWithNoun(voters, 'vote')}, node ${node} became the leader.`,
   );
 }
 
@@ -121,7 +121,7 @@ function describeFirstEntry({ leader, persistedMs, appends, committedMs, causes 
 
 /** Returns a sentence with the given nodes as its subject, or an empty string if there are no nodes. */
 const sentenceAbout = (nodes: readonly number[], what: string): string =>
-  nodes.length === 0 ? '' : `${capitalize(nodesText(nodes))} ${what}`;
+  nodes.length === 0 ? '' : `${capitalize(nodesText(sortedIds(nodes)))} ${what}`;
 
 const joinSentences = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
 

@@ -28,8 +28,10 @@ export interface Election {
   readonly winner: Campaign;
   /** The unsuccessful campaigns that started before the winner was elected, in order of start time. */
   readonly otherCampaigns: readonly Campaign[];
-  /** The number of even earlier campaigns that are left out of `otherCampaigns`. */
+  /** The number of even earlier campaigns that are left out of `otherCampaigns`. A long trace has lost some more. */
   readonly omittedCampaigns: number;
+  /** When the first campaign started, even if it is left out. */
+  readonly firstCampaignMs: number;
   /** When the winner became leader and appended its first entry. */
   readonly electedMs: number;
   /** When the first entry reached the leader's own disk; null if unknown. */
@@ -171,6 +173,7 @@ function buildElection(all: readonly TimedStep[], { id, reportedElection }: Node
     ),
     otherCampaigns: others.slice(-OTHER_CAMPAIGNS_MAX),
     omittedCampaigns: Math.max(0, others.length - OTHER_CAMPAIGNS_MAX),
+    firstCampaignMs: Math.min(...campaigns.map((campaign) => campaign.startMs)),
     persistedMs: first.find(({ what }) => what === 'persisted')?.ms ?? null,
     appends: first
       .filter(({ what }) => what === 'acknowledged')

@@ -1,4 +1,4 @@
-import { countText, nodesText } from '../../base/format.ts';
+import { countText, formatCountWithNoun, nodesText } from '../../base/format.ts';
 import { describeNodeInView, isConnecting, lacksData, membershipIn } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
@@ -87,15 +87,18 @@ function describeLostMajority(view: ClusterView): string {
     ...(wiped.length === 0 ? [] : [`${nodesText(wiped)} lost ${wiped.length === 1 ? 'its' : 'their'} data`]),
   ];
   // An unreachable node may be running, but paused or cut off.
-  const disks = wiped.length === 0 ? '; nothing is lost if their disks are intact' : '';
-  const remedy = unreachable.length === 0 ? '' : ` Check their processes and the network${disks}.`;
-  return `A majority is ${majority} of ${view.voters.length} nodes, but ${reasons.join(', and ')}.${remedy}`;
+  const [processes, disksAre] =
+    unreachable.length === 1 ? ['its process', 'its disk is'] : ['their processes', 'their disks are'];
+  const disks = wiped.length === 0 ? `; nothing is lost if ${disksAre} intact` : '';
+  const remedy = unreachable.length === 0 ? '' : ` Check ${processes} and the network${disks}.`;
+  return `A majority is ${majority} of ${formatCountWithNoun(view.voters.length, 'node')}, but ${reasons.join(', and ')}.${remedy}`;
 }
 
 function describeFaultTolerance(serving: number, all: number, failuresTolerated: number): string {
   if (all === 1) return 'It is the only node, so its data is on one disk.';
-  const who = serving === all ? `All ${countText(all)} nodes are serving.` : `${serving} of ${all} nodes are serving.`;
-  if (failuresTolerated < 0) return `${who} The others are not ready yet.`;
+  const count = serving === all ? `All ${countText(all)}` : `${serving} of ${all}`;
+  const who = `${count} nodes ${serving === 1 ? 'is' : 'are'} serving.`;
+  if (failuresTolerated < 0) return `${who} ${all - serving === 1 ? 'The other is' : 'The others are'} not ready yet.`;
   if (failuresTolerated === 0) return `${who} The cluster is available, but cannot tolerate another failure.`;
   return `${who} The cluster can tolerate ${failuresTolerated === 1 ? '1 failure' : `${failuresTolerated} failures`}.`;
 }

@@ -2,6 +2,7 @@ import { counterDelta, counterDeltas } from '../../server/feed/counts.ts';
 import { describeNodeInView } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { quantileMs, sumHistograms } from './histogram.ts';
+import { includesMajority } from './majority.ts';
 
 /**
  * The time series behind the live page's charts: one point per second for the last ten minutes. Points from before the
@@ -23,7 +24,9 @@ const QUANTILE_WINDOW_POINTS = 5;
 export interface HistoryPoint {
   /** The time of the point, by the watched node's clock. */
   readonly atMs: number;
-  /** Keys per second, summed over all nodes. Null for the first point and in gaps. */
+  /** The nodes whose requests are known. Empty for the first point and in gaps. */
+  readonly reporters: readonly number[];
+  /** Keys per second, summed over `reporters`. Null unless they include a majority of the voters. */
   readonly readsPerSecond: number | null;
   readonly writesPerSecond: number | null;
   /** Request latency. The quantiles are null if there were no requests. */
@@ -31,7 +34,7 @@ export interface HistoryPoint {
   readonly writeMs: Quantiles;
   /** The number of entries that the slowest reachable follower has not persisted yet. Null if there is no leader. */
   readonly lagEntries: number | null;
-  /** The size of the store. Null in gaps. */
+  /** The size of the store. Null if no node was ready. */
   readonly items: number | null;
   readonly storeBytes: number | null;
   /** Nodes that this page saw as unreachable at any time since the previous point. */
@@ -134,7 +137,7 @@ function addUnreachableToLastPoint(history: History, last: HistoryPoint, away: r
 export function gapPoint(atMs: number): HistoryPoint {
   return {
     ...{ atMs, readsPerSecond: null, writesPerSecond: null, lagEntries: null, away: [], isBackfilled: false },
-    ...{ items: null, storeBytes: null },
+    ...{ items: null, storeBytes: null, reporters: [] },
     ...{ readMs: NO_QUANTILES, writeMs: NO_QUANTILES, durations: { boundsMs: [], reads: [], writes: [] } },
   };
 }
@@ -158,15 +161,13 @@ function buildPoint(
 ): Omit<HistoryPoint, 'away'> {
   const pairs = [...current].flatMap(([id, now]) => {
     const then = before.get(id);
-    return then !== undefined && now.atMs > then.atMs ? [{ now, then }] : [];
+    return then !== undefined && now.atMs > then.atMs ? [{ id, now, then }] : [];
   });
   const rate = (count: (sample: NodeSample) => number) =>
-    pairs.length === 0
-      ? null
-      : pairs.reduce((sum, { now, then }) => {
-          const seconds = (now.atMs - then.atMs) / 1000;
-          return sum + counterDelta(count(now.sample), count(then.sample)) / seconds;
-        }, 0);
+    pairs.reduce((sum, { now, then }) => {
+      const seconds = (now.atMs - then.atMs) / 1000;
+      return sum + counterDelta(count(now.sample), count(then.sample)) / seconds;
+    }, 0);
   const durations: LatencyHistograms = {
     boundsMs: pairs[0]?.now.sample.requestDurations.boundsMs ?? [],
     reads: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('reads', now, then))),
@@ -174,8 +175,9 @@ function buildPoint(
   };
   const recent = [...points.slice(1 - QUANTILE_WINDOW_POINTS).map((point) => point.durations), durations];
   const { items = null, storeBytes = null } = mostAdvancedSample(view) ?? {};
-  return {
+  const point = {
     ...{ atMs: view.atMs, items, storeBytes },
+    reporters: pairs.map(({ id }) => id),
     readsPerSecond: rate(({ operations }) => operations.get),
     writesPerSecond: rate(totalWrites),
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
@@ -184,6 +186,16 @@ function buildPoint(
     isBackfilled: false,
     durations,
   };
+  return hideMinorityRequests(point, view.voters);
+}
+
+/** Leaves a gap in the request charts if most voters did not report, because the few others may have been idle. */
+export function hideMinorityRequests<Point extends Omit<HistoryPoint, 'away'>>(
+  point: Point,
+  voters: ClusterView['voters'],
+): Point {
+  if (includesMajority(point.reporters, voters)) return point;
+  return { ...point, readsPerSecond: null, writesPerSecond: null, readMs: NO_QUANTILES, writeMs: NO_QUANTILES };
 }
 
 /** Returns the latency histogram of the requests that a node served between two samples. */
@@ -204,9 +216,9 @@ export function findLeader({ nodes, leader }: ClusterView): NodeView | null {
   return nodes.find(({ id, reachable, sample }) => id === leader && reachable && sample?.role === 'leader') ?? null;
 }
 
-/** The sample of the reachable node that has applied the most entries. A node that is catching up has an old store. */
+/** The sample of the ready node that has applied the most entries. Any other may have an empty or outdated store. */
 function mostAdvancedSample({ nodes }: ClusterView): NodeSample | undefined {
-  const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample !== null ? [sample] : []));
+  const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample?.ready ? [sample] : []));
   return samples.sort((a, b) => b.appliedIndex - a.appliedIndex)[0];
 }
 

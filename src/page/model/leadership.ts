@@ -1,5 +1,6 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import type { HistoryPoint, Outage } from './history.ts';
+import { includesMajority } from './majority.ts';
 
 /**
  * Computes the leadership periods and node outages shown on the live page's timeline. No single node's record is
@@ -35,20 +36,39 @@ export function recordLeaderships(known: LeadershipsByNode, view: ClusterView, s
 }
 
 /**
- * Returns the cluster's leader changes, oldest first. At each moment, the first node that was running decides. If none
- * was, there was no leader.
+ * Returns the cluster's leader changes, oldest first. At each moment, the first node that was running decides, unless
+ * it was cut off from a leader that a majority followed. If none was running, there was no leader.
  */
-export function mergeLeaderships(records: LeadershipsByNode, freezes: readonly Outage[]): Election[] {
+export function mergeLeaderships(
+  records: LeadershipsByNode,
+  freezes: readonly Outage[],
+  voters: ClusterView['voters'],
+): Election[] {
   const changes: Election[] = [];
   for (const { fromMs: atMs } of splitAtBoundaries([...records.values(), freezes].flat())) {
     const frozen = nodesOutAt(freezes, atMs);
-    const seen = [...records].flatMap(([id, periods]) => (frozen.includes(id) ? [] : coveringAt(periods, atMs)));
+    const seen = [...records].flatMap(([id, periods]) =>
+      frozen.includes(id) ? [] : coveringAt(periods, atMs).map((period) => ({ ...period, id })),
+    );
     const last = changes.at(-1) ?? { leader: null, term: 0 };
     // A node that has just resumed still believes in the leader of an earlier term.
-    const { leader, term } = seen.find((each) => each.term >= last.term) ?? seen[0] ?? { ...last, leader: null };
+    const current = seen.filter((each) => each.term >= last.term);
+    const first = current[0] ?? seen[0] ?? { ...last, leader: null };
+    const { leader, term } = first.leader === null ? (findMajorityLeadership(current, voters) ?? first) : first;
     if (leader !== last.leader || (leader !== null && term !== last.term)) changes.push({ atMs, term, leader });
   }
   return changes;
+}
+
+/** Returns the leadership that a majority of the voters reported, including the leader itself. */
+function findMajorityLeadership(
+  reports: readonly (LeadershipPeriod & { readonly id: number })[],
+  voters: ClusterView['voters'],
+): LeadershipPeriod | undefined {
+  return reports.find(({ id, leader, term }) => {
+    const supporters = reports.filter((each) => each.leader === leader && each.term === term).map((each) => each.id);
+    return id === leader && includesMajority(supporters, voters);
+  });
 }
 
 /**

@@ -7,7 +7,7 @@ import {
   percentText,
   UNKNOWN_PLACEHOLDER,
 } from '../../base/format.ts';
-import { describeNodeInView } from '../../server/feed/phase.ts';
+import { describeNodeInView, lacksData } from '../../server/feed/phase.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { findLeader } from './history.ts';
 
@@ -116,9 +116,14 @@ function describeSubscribers(following: NodeSample['following']): string {
   return `, ${countText(clients)} subscribed${lag} (${bytesText(changesBytes + orderBytes)})`;
 }
 
-/** Returns the highest commit index of any reachable node, so that no row in the table shows a higher one. */
-export function highestCommitIndex({ nodes }: ClusterView): number {
-  return Math.max(0, ...nodes.map(({ reachable, sample }) => (reachable ? (sample?.commitIndex ?? 0) : 0)));
+/**
+ * Returns the highest term or commit index of any reachable node, so that no row in the table shows a higher one. It is
+ * unknown while all of them lack the cluster's data.
+ */
+export function keyMetricText({ nodes }: ClusterView, metric: 'term' | 'commitIndex'): string {
+  const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample !== null ? [sample] : []));
+  if (samples.every(({ role }) => lacksData(role))) return UNKNOWN_PLACEHOLDER;
+  return countText(Math.max(...samples.map((sample) => sample[metric])));
 }
 
 export function buildNodeCells(node: NodeView, view: ClusterView): readonly Cell[] {

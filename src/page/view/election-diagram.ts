@@ -1,8 +1,9 @@
 import { millisecondsText, timeText } from '../../base/format.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { nonlinearTimeScale } from '../model/elastic-time.ts';
-import { type Campaign, type Election, findLastElection, type RoundTrip } from '../model/election.ts';
+import type { Campaign, Election, RoundTrip } from '../model/election.ts';
 import { type ElectionPhase, electionPhases } from '../model/election-phases.ts';
+import { electionTitle, NO_ELECTION, updateShownElection } from '../model/last-election.ts';
 import { createElement, createSvg, requireElement, setText } from './elements.ts';
 import {
   createDiagramHost,
@@ -21,11 +22,14 @@ import {
 
 export function createElectionDiagram(): (view: ClusterView) => void {
   const showDiagram = createDiagramHost(requireElement('election-diagram'));
-  let shown: Election | null = null;
+  let shown = NO_ELECTION;
   return (view) => {
-    const election = findLastElection(view);
-    if (election === null || (election.key === shown?.key && election.reporters <= shown.reporters)) return;
-    shown = election;
+    const drawn = shown.election;
+    shown = updateShownElection(shown, view);
+    const { election, latestTerm } = shown;
+    if (election === null) return;
+    setText(requireElement('election-title'), electionTitle(election, latestTerm));
+    if (election === drawn) return;
     const phases = electionPhases(election);
     const nodes = view.nodes.map(({ id }) => id);
     requireElement('election').hidden = false;
@@ -50,7 +54,7 @@ function laneNames({ leader, causes }: Election, nodes: readonly number[]): Lane
 }
 
 function eventTimes(election: Election): number[] {
-  const { causes, winner, otherCampaigns, electedMs, persistedMs, appends, committedMs } = election;
+  const { causes, winner, otherCampaigns, firstCampaignMs, electedMs, persistedMs, appends, committedMs } = election;
   const roundTripTimes = ({ sentMs, arrivedMs, respondedMs, responseMs }: RoundTrip) => [
     sentMs,
     arrivedMs,
@@ -62,7 +66,7 @@ function eventTimes(election: Election): number[] {
     ...[...preVotes, ...voteRequests].flatMap(roundTripTimes),
   ];
   return [
-    ...[0, electedMs, persistedMs ?? electedMs, committedMs, ...causes.map(({ atMs }) => atMs)],
+    ...[0, firstCampaignMs, electedMs, persistedMs ?? electedMs, committedMs, ...causes.map(({ atMs }) => atMs)],
     ...[winner, ...otherCampaigns].flatMap(campaignTimes),
     ...appends.flatMap(roundTripTimes),
   ];
@@ -94,7 +98,7 @@ function drawElection(
 /** Shades the part of the diagram after the new leader was elected. */
 function drawTerm({ electedMs }: Election, { x, width, top, height }: LaneLayout): SVGElement[] {
   const at = x(electedMs);
-  return [createSvg('rect', { class: 'term', x: at, y: top, width: width - at, height: height - top })];
+  return [createSvg('rect', { class: 'term', x: at, y: top, width: Math.max(0, width - at), height: height - top })];
 }
 
 function drawPhase({ name, fromMs, toMs }: ElectionPhase, index: number, lanes: LaneLayout): SVGElement[] {

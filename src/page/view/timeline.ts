@@ -44,6 +44,7 @@ export function createTimeline() {
   let nowMs = 0;
   let leaderlessSinceMs: number | null = null;
   let pasts: HistoriesByNode = new Map();
+  let voters: ClusterView['voters'] = [];
   let hovered: number | null = null;
 
   const fromMs = () =>
@@ -106,11 +107,14 @@ export function createTimeline() {
       leaderlessSinceMs = isLeaderless(view) ? (leaderlessSinceMs ?? nowMs) : null;
       history = recordView(history, view);
       const updatedPasts = recordNodeHistories(pasts, view);
-      if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
+      // A new node receives the pasts of its peers before it knows the voters.
+      if (updatedPasts !== pasts || view.voters.join() !== voters.join())
+        history = backfillHistory(history, updatedPasts, view.voters);
       pasts = updatedPasts;
+      voters = view.voters;
       leaderships = recordLeaderships(leaderships, view, nowMs - HISTORY_WINDOW_MS);
       reports = recordIncidents(reports, view, nowMs - HISTORY_WINDOW_MS, elections[0]?.term ?? 0);
-      elections = mergeLeaderships(leaderships, listFreezes(reports));
+      elections = mergeLeaderships(leaderships, listFreezes(reports), voters);
     },
   };
 }

@@ -76,7 +76,7 @@ type ElectionEvent = (typeof ELECTION_EVENTS)[number];
 export const ELECTIONS_TRACED_MAX = 5;
 /**
  * More than an election among nine nodes needs. Without a quorum, campaigns repeat indefinitely, and only the first
- * step and the latest ones are kept.
+ * step, the start of the first campaign and the latest steps are kept.
  */
 export const ELECTION_STEPS_MAX = 48;
 /** Events that show this node took part in an election, as opposed to only learning who the leader is. */
@@ -229,8 +229,7 @@ export class ElectionTracer {
   }
 
   #addStep({ steps, startMs }: ElectionTrace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
-    // Drop the second step, not the first, which records how the election started.
-    if (steps.length >= ELECTION_STEPS_MAX) steps.splice(1, 1);
+    if (steps.length >= ELECTION_STEPS_MAX) dropOldStep(steps);
     const afterMs = Math.round((this.#clock.monotonicMs() - startMs) * 1000) / 1000;
     steps.push({ what, node, term, afterMs });
   }
@@ -244,6 +243,12 @@ export class ElectionTracer {
     this.#completedElections.push(this.#toTracedElection(trace));
     if (this.#completedElections.length > ELECTIONS_TRACED_MAX - 1) this.#completedElections.shift();
   }
+}
+
+/** Keeps the steps that record how the election started, and when the wait for the first campaign ended. */
+function dropOldStep(steps: ElectionStep[]): void {
+  const firstCampaign = steps.findIndex(({ what }) => what === 'asked' || what === 'stood');
+  steps.splice(firstCampaign === 1 ? 2 : 1, 1);
 }
 
 const isGranted = ({ granted, cannotVote }: { readonly granted: boolean; readonly cannotVote: boolean }): boolean =>

@@ -1,5 +1,6 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import { counterDelta, counterDeltas } from './counts.ts';
+import { lacksData } from './phase.ts';
 import { HISTORY_OUTAGES_MAX, HISTORY_POINTS_MAX, HISTORY_STEP_MS, type NodeSample } from './types.ts';
 
 /**
@@ -14,7 +15,7 @@ type Point = NonNullable<MetricsHistoryReport['points'][number]>;
 /** The fields of a sample from which points are computed. */
 type SampleCounters = Pick<
   NodeSample,
-  'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing' | 'items' | 'storeBytes'
+  'operations' | 'requestDurations' | 'followers' | 'role' | 'ready' | 'peersMissing' | 'items' | 'storeBytes'
 >;
 
 export class MetricsHistoryRecorder {
@@ -107,7 +108,9 @@ export class MetricsHistoryRecorder {
     return outages.length > HISTORY_OUTAGES_MAX ? undefined : outages;
   }
 
-  #buildPoint(first: SampleCounters, last: SampleCounters): Point {
+  /** A node without data is no witness of the cluster: it serves nobody, and may not know the members. */
+  #buildPoint(first: SampleCounters, last: SampleCounters): Point | null {
+    if (lacksData(last.role)) return null;
     const { get: reads, ...writes } = last.operations;
     const { get: readsBefore, ...writesBefore } = first.operations;
     const sum = (counts: Readonly<Record<string, number>>) =>
@@ -123,6 +126,7 @@ export class MetricsHistoryRecorder {
       away: [...new Set([...this.#disconnectedInStep, ...this.#unreachablePeers(last)])].sort((a, b) => a - b),
       items: last.items,
       storeBytes: last.storeBytes,
+      ready: last.ready,
     };
   }
 }

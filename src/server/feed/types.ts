@@ -52,6 +52,8 @@ const historyPointSchema = z.object({
   /** The size of the store at the end of the step. */
   items: nonNegativeSchema,
   storeBytes: nonNegativeSchema,
+  /** Whether the node was ready at the end of the step. Otherwise its store may have been empty or outdated. */
+  ready: z.optional(z.boolean()),
 });
 
 /**
@@ -184,7 +186,8 @@ export const nodeSampleSchema = z.object({
   }),
   /**
    * This node's last ten minutes, oldest first: one point per `stepMs`, except that the last point covers `newestMs`. A
-   * point is null if the process was paused. Each watcher receives this once per node.
+   * point is null if the process was paused, or if the node was new or had lost its data. Each watcher receives this
+   * once per node.
    */
   past: z.optional(
     z.object({

@@ -15,6 +15,7 @@ const pointWith = (changes: Partial<PastPoint>): PastPoint => ({
   ...{ reads: 0, writes: 0, readDurations: [], writeDurations: [], lagEntries: null, away: [] },
   items: 0,
   storeBytes: 0,
+  ready: true,
   ...changes,
 });
 const nodeWithPast = (newestMs: number, ...points: Past['points']): TestNode => ({
@@ -28,7 +29,7 @@ function pointsOf(...views: readonly ClusterView[]) {
   for (const view of views) {
     history = recordView(history, view);
     const updatedPasts = recordNodeHistories(pasts, view);
-    if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
+    if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts, view.voters);
     pasts = updatedPasts;
   }
   return history.points;
@@ -80,7 +81,7 @@ describe('a newly opened page', () => {
     const other = nodeWithPast(10_000, pointWith({ reads: 100, readDurations: [0, 100] }), pointWith({ reads: 200 }));
     const points = pointsOf(viewAt(NOW_MS, one, other));
     expect(points.map(({ atMs, readsPerSecond, lagEntries }) => [atMs - NOW_MS, readsPerSecond, lagEntries])).toEqual([
-      [-20_000, 10, 3],
+      [-20_000, null, 3],
       [-10_000, 50, null],
       [0, 30, null],
     ]);
@@ -129,7 +130,7 @@ describe('a newly opened page', () => {
     expect(outagesOf(nodes)).toEqual([[-4_000, -2_000, [3]]]);
   });
 
-  it('takes the store size from the leader, or else from any node that was running', () => {
+  it('takes the store size from the leader, or else from any node that was ready', () => {
     const sized = (items: number, lagEntries: number | null = null) =>
       pointWith({ items, storeBytes: 10 * items, lagEntries });
     const nodes = [nodeWithPast(10_000, null, sized(9)), nodeWithPast(10_000, sized(5), sized(2, 0))];
@@ -137,6 +138,30 @@ describe('a newly opened page', () => {
       [5, 50],
       [2, 20],
     ]);
+  });
+
+  describe('after a node was added and the others were restarted', () => {
+    const stored = pointWith({ items: 400, reads: 10 });
+    const restarted = nodeWithPast(10_000, stored);
+    const points = () =>
+      pointsOf(viewAt(NOW_MS, restarted, restarted, nodeWithPast(10_000, pointWith({ ready: false }), stored, stored)));
+
+    it('shows a gap instead of the empty store of the new node', () => {
+      expect(points().map(({ items }) => items)).toEqual([null, 400, 400]);
+    });
+
+    it("does not show the new node's requests as those of the cluster", () => {
+      expect(points().map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, null, 3]);
+    });
+  });
+
+  it('marks an outage that a node missed because it was still waiting to be added', () => {
+    const recorder = new MetricsHistoryRecorder();
+    const waiting = sampleWith({ role: 'uninitialized', ready: false, peersConnected: [] });
+    for (const atMs of [-20_000, -10_000]) recorder.finishStep(waiting, atMs);
+    const added = { sample: sampleWith({ past: recorder.report(sampleWith(), 0) }) };
+    const member = witness(-30_000, (atMs) => atMs >= -18_000 && atMs < -15_000);
+    expect(outagesOf([member, member, { sample: null }, added])).toEqual([[-18_000, -15_000, [3]]]);
   });
 
   it('shows the first seconds of a cluster', () => {

@@ -132,10 +132,31 @@ it('summarizes a long series of failed campaigns as a count', () => {
     new Map([[2, tracedElection(0, 15, 2, `0 linkLost 1 14\n${failedAttempts}\n${end}\n${led}`)]]),
   );
   expect([election.otherCampaigns.length, election.omittedCampaigns]).toEqual([4, 5]);
-  expect(parts[1]).toMatchObject({ name: 'No majority', toMs: 3000 });
+  expect(parts[0]).toMatchObject({ name: 'Wait', toMs: 300 });
+  expect(parts[1]).toMatchObject({ name: 'No majority', fromMs: 300, toMs: 3000 });
   expect(parts[1]?.text).toMatch(
-    /^5 earlier attempts failed to get a majority\. Node 2 did not get enough pre-votes\./,
+    /^At least 5 earlier attempts failed to get a majority\. Node 2 did not get enough pre-votes\./,
   );
+});
+
+it('ends the wait at the first campaign, even if there were too many to trace', { tags: 'long' }, async () => {
+  const cluster = await Cluster.start();
+  for (const id of [2, 3]) cluster.kill(id);
+  await cluster.run(40_000);
+  await cluster.restart(2);
+  await cluster.run(ELECTION_MS);
+  const traces = [1, 2].flatMap((id) => cluster.tracers(id).elections.elections.map((each) => new Map([[id, each]])));
+  const [wait, failed] = electionFromTraces(...traces).parts;
+  expect([wait?.name, failed?.name]).toEqual(['Wait', 'No majority']);
+  expect(wait?.toMs).toBeLessThan(ELECTION_MS);
+});
+
+it('names the nodes in ascending order, whichever responded first', () => {
+  const preVotes = '0 asked 2 15\n1 agreed 5 15\n2 agreed 3 15\n2 stood 2 15\n3 requested 2 15';
+  const votes = '4 granted 4 15\n5 granted 1 15\n5 led 2 15\n6 committed 2 15';
+  const { parts } = electionFromTraces(new Map([[2, tracedElection(0, 15, 2, `${preVotes}\n${votes}`)]]));
+  expect(parts[0]?.text).toContain('Nodes 3 and 5 agreed.');
+  expect(parts[1]?.text).toContain('Nodes 1 and 4 granted their votes.');
 });
 
 it('builds an election from the traces of real nodes', async () => {

@@ -48,7 +48,7 @@ it('a cluster is not called available unless a majority is serving', () => {
   });
   const notReady: TestNode = { sample: sampleWith({ ready: false }) };
   expect(buildHeadline(viewWith({}, [leader, notReady, notReady])).detail).toBe(
-    '1 of 3 nodes are serving. The others are not ready yet.',
+    '1 of 3 nodes is serving. The others are not ready yet.',
   );
 });
 
@@ -90,7 +90,7 @@ describe('without a leader', () => {
     const headline = buildHeadline(viewWith({ leader: null }, [follower, empty, empty]));
     expect(headline.detail).toBe('A majority is 2 of 3 nodes, but nodes 2 and 3 lost their data.');
     expect(buildHeadline(viewWith({ leader: null }, [follower, empty, down])).detail).toBe(
-      'A majority is 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Check their processes and the network.',
+      'A majority is 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Check its process and the network.',
     );
   });
 

@@ -97,6 +97,12 @@ describe('the history', () => {
     expect(points).toMatchObject([{ items: 0, storeBytes: 0 }]);
   });
 
+  it('has gaps instead of the empty store and idle clients of a node that is not a member', () => {
+    const waiting = { sample: sampleWith({ role: 'uninitialized', ready: false, items: 0, storeBytes: 0 }) };
+    const { points } = historyOf(...[1_000, 2_000].map((atMs) => viewWith({ atMs, voters: [] }, [waiting])));
+    expect(points.at(-1)).toMatchObject({ items: null, storeBytes: null, readsPerSecond: null, writesPerSecond: null });
+  });
+
   it('reports the lag of the slowest reachable follower', () => {
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },

@@ -28,7 +28,7 @@ it('leader changes become periods, clipped to the visible range', () => {
 function bandsAfter(...views: ClusterView[]) {
   const records = views.reduce<LeadershipsByNode>((known, view) => recordLeaderships(known, view, 0), new Map());
   const freezes = listFreezes(views.reduce((known, view) => recordIncidents(known, view, 0, 0), NO_REPORTS));
-  return { leaders: mergeLeaderships(records, freezes), outages: findOutages([], freezes) };
+  return { leaders: mergeLeaderships(records, freezes, views.at(-1)?.voters ?? []), outages: findOutages([], freezes) };
 }
 
 const NOW_MS = 100_000;
@@ -67,6 +67,12 @@ it.each([1, 2, 3])('the page of node %i shows no leader while nodes 2 and 3 were
     leaders: [first, outage, recovery],
     outages: [{ fromMs: 20_000, toMs: 60_000, nodes: [2, 3] }],
   });
+});
+
+it('the page of a node that was cut off shows the leader that the majority kept', () => {
+  const first = election(1_000, 2, 2);
+  const cutOff = running(first, election(20_000, 2, null), election(60_000, 2, 2));
+  expect(bandsAfter(viewWith({ atMs: NOW_MS }, [cutOff, running(first), running(first)])).leaders).toEqual([first]);
 });
 
 it('shows no leader while all nodes were frozen', () => {

@@ -36,6 +36,7 @@ describe("a node's recorded past", () => {
         away: [],
         items: 7,
         storeBytes: 700,
+        ready: true,
       },
       {
         reads: 5,
@@ -46,6 +47,7 @@ describe("a node's recorded past", () => {
         away: [],
         items: 10,
         storeBytes: 1000,
+        ready: true,
       },
     ]);
   });
