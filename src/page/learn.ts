@@ -84,10 +84,13 @@ function navigateTo(to: LessonPosition, nextPlayback: Playback | null = null, re
     requireElement('question').scrollIntoView();
 }
 
+/** Each lesson gets its own entry in the browser's history, so that the browser's Back returns to the previous one. */
 function showInUrl(hash: string): void {
   clearTimeout(urlRetry);
+  const lessonIn = (link: string): number => parseUrlHash(link).position.lesson;
   try {
-    if (location.hash !== hash) history.replaceState(null, '', hash);
+    if (lessonIn(location.hash) !== lessonIn(hash)) history.pushState(null, '', hash);
+    else if (location.hash !== hash) history.replaceState(null, '', hash);
   } catch {
     urlRetry = setTimeout(() => showInUrl(hash), URL_RETRY_MS);
   }

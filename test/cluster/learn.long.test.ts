@@ -124,6 +124,35 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(tab.faults).toEqual([]);
   });
 
+  it("return to the end of the previous lesson with the browser's Back, and forward again", async () => {
+    await open('#commit-v2');
+    while ((await page.locator('#next').textContent()) !== 'Next lesson') await page.locator('#next').click();
+    const title = () => page.locator('#title').textContent();
+    const [finished, link] = [await title(), page.url()];
+    await page.getByRole('button', { name: 'Next lesson' }).click();
+    const next = await title();
+    await page.goBack();
+    expect(page.url()).toBe(link);
+    await page.getByRole('button', { name: 'Next lesson' }).waitFor();
+    expect(await title()).toBe(finished);
+    await page.goForward();
+    await expect.poll(title).toBe(next);
+  });
+
+  it('copy a link to a violation in a lesson', async () => {
+    await open('#figure-8-v2.5.figure-8-v2');
+    await page.locator('#next').click();
+    const violation = await page.locator('#violations').innerText();
+    expect(violation).not.toBe('');
+    const copy = page.getByRole('button', { name: 'Copy link' });
+    expect(await copy.isVisible()).toBe(true);
+    await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+    await copy.click();
+    await page.getByText('Copied a link').waitFor();
+    await tab.open(await page.evaluate<string>('navigator.clipboard.readText()'));
+    expect(await page.locator('#violations').innerText()).toBe(violation);
+  });
+
   it('show a value in any script as it was typed', async () => {
     await open('#live;run%20110');
     await page.getByLabel('Enter a command').click();
