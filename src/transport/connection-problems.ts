@@ -1,6 +1,7 @@
 // Formats messages that explain which peers are not connected and why.
 
 import { nodesText } from '../base/format.ts';
+import { sortedIds } from '../base/node-ids.ts';
 import type { ConnectionProblem } from './types.ts';
 
 /** A peer that is not connected, with the reason. */
@@ -11,7 +12,8 @@ export const isRefusedAsUnknown = ({ refusal }: ConnectionProblem): boolean => r
 
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function describeMissingPeers(peers: readonly MissingPeer[]): string {
-  return `${nodesText(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
+  const ids = sortedIds(peers.map(({ id }) => id));
+  return `${nodesText(ids)} ${ids.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
 }
 
 /**

@@ -1,5 +1,6 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { lookupHostOnce } from '../../base/names.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';
@@ -225,7 +226,7 @@ async function requestHttp(
 export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 'id'>[]) {
   return (_host: string, { subjectaltname }: { subjectaltname?: string }): Error | undefined => {
     if (nodes.some(({ id }) => isNodeCertificate(subjectaltname, cluster, id))) return undefined;
-    const ids = nodes.map(({ id }) => id).join(' or ');
+    const ids = sortedIds(nodes.map(({ id }) => id)).join(' or ');
     return new Error(`the server's certificate does not belong to node ${ids} of cluster ${cluster}`);
   };
 }

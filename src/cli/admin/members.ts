@@ -1,3 +1,4 @@
+import { sortedIds } from '../../base/node-ids.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { NodeStatus } from '../../server/feed/reading.ts';
@@ -67,9 +68,9 @@ export async function selectNodes(config: Config, id: number | undefined): Promi
   const known = (await discoverMembers(config, await loadOperatorAccess(config))).map(({ node }) => node);
   const member = known.find((node) => node.id === id);
   if (member !== undefined) return [member];
-  const ids = known.map((node) => node.id).join(', ');
+  const ids = sortedIds(known.map((node) => node.id));
   throw new UsageError(
-    `cluster.json does not list node ${id}, and no leader has reported it; the known nodes are ${ids}`,
+    `cluster.json does not list node ${id}, and no leader has reported it; the known ${ids.length === 1 ? 'node is' : 'nodes are'} ${ids.join(', ')}`,
   );
 }
 

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import { formatCountWithNoun } from '../../base/format.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { bootstrapCluster } from '../../offline/bootstrap.ts';
@@ -158,6 +159,7 @@ async function recover(config: Config, id: number, source: string, disk: Disk): 
 function nextSteps(id: number, others: readonly number[]): string {
   const next = `Next: start node ${id} (raftkv node --id ${id}) and check its data. Until then, keep the old files of all nodes.\n`;
   if (others.length === 0) return next;
-  const otherNodes = `node${others.length === 1 ? '' : 's'} ${others.join(', ')}`;
-  return `${next}Then move the data directories of ${otherNodes} away, and start them as usual: they will catch up and become voters automatically.\n`;
+  if (others.length === 1)
+    return `${next}Then move the data directory of node ${others[0]} away, and start it as usual: it will catch up and become a voter automatically.\n`;
+  return `${next}Then move the data directories of nodes ${sortedIds(others).join(', ')} away, and start them as usual: they will catch up and become voters automatically.\n`;
 }

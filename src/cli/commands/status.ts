@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
 import { distinctCauses } from '../../base/cause.ts';
 import { bytesText, formatCountWithNoun } from '../../base/format.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
@@ -223,7 +224,7 @@ function findConfigProblems(overview: ClusterFacts, config: Config): Problem[] {
     if (response === null || (findNode(config, id)?.host ?? host) === host) return [];
     return problemOf('addressMismatch', `node ${id} is at ${host}, but cluster.json lists a different host`);
   });
-  const text = `not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`;
+  const text = `not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${sortedIds(unlisted).join(', ')}`;
   return unlisted.length === 0 ? problems : [...problems, problemOf('nodeListConflict', text)];
 }
 
@@ -243,7 +244,7 @@ function findAccessDifferences(reports: readonly NodeReport[]): string[] {
     if (groups.size <= 1) return [];
     const names = [...groups].map(
       ([fingerprint, ids]) =>
-        `${ids.length === 1 ? 'node' : 'nodes'} ${ids.join(', ')}${fingerprint === null ? ` (no ${setting})` : ''}`,
+        `${ids.length === 1 ? 'node' : 'nodes'} ${sortedIds(ids).join(', ')}${fingerprint === null ? ` (no ${setting})` : ''}`,
     );
     return [`the ${subject} differ between ${names.join(' and ')}; give all nodes the same ${setting}`];
   };

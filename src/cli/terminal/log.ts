@@ -75,7 +75,10 @@ export function createOutput(format = (line: string) => line, sink: Sink = creat
 
 function droppedLine(count: number): string {
   const time = new Date().toISOString();
-  const msg = `${count} log lines are missing here, because they could not be written`;
+  const msg =
+    count === 1
+      ? '1 log line is missing here, because it could not be written'
+      : `${count} log lines are missing here, because they could not be written`;
   return `${JSON.stringify({ level: 'warn', time, dropped: count, msg })}\n`;
 }
 

@@ -3,6 +3,7 @@ import { InvalidArgumentError, Option } from 'commander';
 import { describeHostRule, isHost, isWildcard, normalizeHost } from '../../base/addresses.ts';
 import { previewValue } from '../../base/errors.ts';
 import { LOG_LEVELS } from '../../base/logger.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import type { Flags } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { Command } from './command.ts';
@@ -127,7 +128,7 @@ export function idInHostName(hostName: string): number {
 export function requireNode(config: Config, id: number): NodeConfig {
   const node = config.nodes.find((each) => each.id === id);
   if (node !== undefined) return node;
-  const ids = config.nodes.map((each) => each.id).join(', ');
+  const ids = sortedIds(config.nodes.map((each) => each.id)).join(', ');
   throw new UsageError(`cluster ${config.cluster} has no node ${id}; it has ${ids}`);
 }
 

@@ -1,3 +1,4 @@
+import { sortedIds } from '../../base/node-ids.ts';
 import { isIneligible } from '../../raft/eligibility.ts';
 import {
   DIRECTORY_UNKNOWN,
@@ -123,7 +124,7 @@ function buildNodeRow(node: ClusterNode, transcript: Transcript, from: number, t
     progress: progress === undefined ? null : { nextIndex: progress.nextIndex, matchIndex: progress.matchIndex },
     facts: [...describeFacts(node, topics, register), ...describeLostCommitIndex(node, transcript)],
     directoryMismatch: describeDirectoryMismatch(node),
-    unreachableIds: [...cluster.nodes.keys()].filter((other) => cluster.partitions.has(`${id}->${other}`)),
+    unreachableIds: sortedIds([...cluster.nodes.keys()]).filter((other) => cluster.partitions.has(`${id}->${other}`)),
     snapshots: describeSnapshots(node, cluster),
     pendingWrites: describePendingWrites([...disk.completed, ...disk.pending]),
     inbox: cluster.wire.filter(({ to }) => to === id).map((message) => labelMessage(message, cluster.wire)),

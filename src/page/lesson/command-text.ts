@@ -1,16 +1,20 @@
+import { listText } from '../../base/format.ts';
+
 /** Describes transcript commands in plain sentences, for readers who do not know the command syntax. */
 
 type CommandDescriber = (first: string, second: string, args: readonly string[]) => string;
 
 /** An example of each command, with the function that describes it. */
 const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber])[] = [
-  ['cluster 3 newcomer=4', (count) => `A new cluster of ${count} nodes starts.`],
+  ['cluster 3 newcomer=4', (count) => `A new cluster of ${count} ${count === '1' ? 'node' : 'nodes'} starts.`],
   [
     'start 2 terms 1 1 2',
-    (node, _, [, , ...terms]) =>
-      `Node ${node} has log entries with terms ${terms.filter((word) => !word.includes('=')).join(' ')}.`,
+    (node, _, [, , ...words]) => `Node ${node} has ${describeLog(words.filter((word) => !word.includes('=')))}.`,
   ],
-  ['run 100', (ms) => `${ms} ms pass: timers run, messages arrive and disk writes complete.`],
+  [
+    'run 100',
+    (ms) => `${ms} ms ${ms === '1' ? 'passes' : 'pass'}: timers run, messages arrive and disk writes complete.`,
+  ],
   ['prevote off', (state) => `PreVote and CheckQuorum, which the paper does not have, are ${state}.`],
   ['hints off', (state) => `Hints in rejected appends, which Figure 2 does not have, are ${state}.`],
   ['campaign 1', (node) => (node === '*' ? 'Every election timer fires.' : `Node ${node}'s election timer fires.`)],
@@ -83,10 +87,16 @@ const describeSubject = (node: string) => (node === '*' ? 'Every other node' : `
 const describeHeal = (args: readonly string[]): string =>
   args.length === 0 ? 'The network partition heals.' : `This partition heals: ${args.join(' ')}.`;
 
-const describeStabilize = (nodes: readonly string[]) =>
-  nodes.length === 0
-    ? 'The cluster runs until it is idle.'
-    : `Only these nodes run, until they are idle: ${nodes.join(', ')}.`;
+function describeLog(terms: readonly string[]): string {
+  if (terms.length === 0) return 'an empty log';
+  return `${terms.length === 1 ? 'a log entry with term' : 'log entries with terms'} ${terms.join(' ')}`;
+}
+
+function describeStabilize(nodes: readonly string[]): string {
+  if (nodes.length === 0) return 'The cluster runs until it is idle.';
+  if (nodes.length === 1) return `Only node ${nodes[0]} runs, until it is idle.`;
+  return `Only nodes ${listText(nodes.toSorted((a, b) => Number(a) - Number(b)))} run, until they are idle.`;
+}
 
 /** Message kinds whose names would mislead in a sentence: a `vote` asks for a vote, and does not cast one. */
 const MESSAGE_NAMES = new Map([

@@ -3,6 +3,7 @@
 
 import { type Cause, causeOf, firstCause } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
+import { sortedIds } from '../../base/node-ids.ts';
 import { baseLevel } from '../../base/versions.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -132,7 +133,7 @@ export class HealthReporter extends Component {
     const { id: self, eligibility, configurations } = this.core;
     if (eligibility.lifecycle !== 'recovering' || configurations.current.voters.length > 0) return '';
     const lost = this.#connectedPeers.nodesWithDataLoss();
-    const listed = this.context.initial.nodes.map(({ id }) => id);
+    const listed = sortedIds(this.context.initial.nodes.map(({ id }) => id));
     return lost.size > 0 && listed.every((id) => id === self || lost.has(id)) ? lostQuorumText(listed, listed) : '';
   }
 

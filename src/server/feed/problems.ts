@@ -114,7 +114,8 @@ function findNodeProblems(node: CheckedNode, { hasLeader, seenBy, commitIndex, n
   if (reason.text === '' && role === 'recovering')
     problems.push(problemOf('catchingUp', `node ${id} cannot vote until it has received all data`));
   const lag = commitIndex - appliedIndex;
-  if (lag > lagEntriesMax) problems.push(problemOf('lagging', `node ${id} is ${lag} log entries behind`));
+  if (lag > lagEntriesMax)
+    problems.push(problemOf('lagging', `node ${id} is ${lag} log ${lag === 1 ? 'entry' : 'entries'} behind`));
   return [...problems, ...certificate];
 }
 

@@ -393,6 +393,16 @@ describe('raftkv snapshot', () => {
     await expect(snapshotInspectCommand(join(folder, 'none'), { json: false })).rejects.toMatchObject(missing);
   });
 
+  it.each([
+    [[1, 2], 'Node 2 starts with an empty data directory'],
+    [[3, 1, 2], 'Nodes 2, 3 start with empty data directories'],
+  ])('restore names the other nodes of %j in the right number and order', async (ids, sentence) => {
+    await makeBackup();
+    writeConfig('other', ids);
+    await snapshotRestoreCommand(backupFile(), { config });
+    expect(output).toContain(sentence);
+  });
+
   it('restore makes the node with the lowest id the only voter of a new cluster that the others join', async () => {
     await makeBackup();
     writeConfig('other', [1, 2, 3, 4, 5]);

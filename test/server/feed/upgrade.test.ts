@@ -38,3 +38,8 @@ it('names a node that blocks the upgrade', () => {
     'the cluster level stays at 10: node 3 runs an older program',
   );
 });
+
+it('names the nodes of each build in ascending order', () => {
+  const reports = [5, 2, 4, 1].map((id) => ({ id, version: id === 1 ? '1.0.0' : '2.0.0' }));
+  expect(describeUpgrade(reports)).toContain('2.0.0 on nodes 2, 4 and 5');
+});

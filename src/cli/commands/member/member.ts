@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../../base/addresses.ts';
 import { RaftkvError } from '../../../base/errors.ts';
 import { capitalize } from '../../../base/format.ts';
+import { sortedIds } from '../../../base/node-ids.ts';
 import { findNode, toMemberRecord } from '../../../config/load.ts';
 import { type Config, nodeSchema } from '../../../config/schema.ts';
 import type { MemberChange, NodeAddress } from '../../../raft/state/types.ts';
@@ -245,7 +246,7 @@ function describeFaultTolerance({ cluster }: Config, { members, changing }: Memb
   const survives = Math.ceil(voters.length / 2) - 1;
   const losses = survives === 0 ? 'no failure' : survives === 1 ? '1 failure' : `${survives} failures`;
   const running = changing ? ' A change is in progress.' : '';
-  return `Cluster ${cluster} has ${voters.length === 1 ? 'the voter' : 'the voters'} ${voters.join(', ')} and survives ${losses}.${running}`;
+  return `Cluster ${cluster} has ${voters.length === 1 ? 'the voter' : 'the voters'} ${sortedIds(voters).join(', ')} and survives ${losses}.${running}`;
 }
 
 function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions): string {

@@ -1,4 +1,5 @@
 import { formatCountWithNoun } from '../../../base/format.ts';
+import { sortedIds } from '../../../base/node-ids.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { type BootstrapResult, bootstrapCluster } from '../../../offline/bootstrap.ts';
@@ -29,15 +30,20 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   for (const node of config.nodes) checkEmpty(nodeDirectory(config, node.id));
   const backup = await readBackup(file);
   const { clusterId, warning } = await restoreNode(config, id, backup);
-  const others = config.nodes.map((node) => node.id).filter((other) => other !== id);
-  const nextSteps =
-    others.length === 0
-      ? 'Start the node.'
-      : `Do not restore on the other nodes: a restored node cannot join another.\nStart all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} serves once a majority has joined, replicates the data to them and promotes them to voters.`;
+  const others = sortedIds(config.nodes.map((node) => node.id)).filter((other) => other !== id);
   const what = `${formatCountWithNoun(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
-    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
+    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${describeNextSteps(id, others)}\n`,
   );
+}
+
+function describeNextSteps(id: number, others: readonly number[]): string {
+  if (others.length === 0) return 'Start the node.';
+  const steps =
+    others.length === 1
+      ? `Start both nodes. Node ${others[0]} starts with an empty data directory; node ${id} serves once it has joined, replicates the data to it and promotes it to a voter.`
+      : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} serves once a majority has joined, replicates the data to them and promotes them to voters.`;
+  return `Do not restore on the other ${others.length === 1 ? 'node' : 'nodes'}: a restored node cannot join another.\n${steps}`;
 }
 
 function restoreNode(config: Config, id: number, { head, state }: LoadedBackup): Promise<BootstrapResult> {

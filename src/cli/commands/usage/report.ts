@@ -6,6 +6,7 @@ import {
   percentText,
   rateText,
 } from '../../../base/format.ts';
+import { sortedIds } from '../../../base/node-ids.ts';
 import { printable } from '../../../base/printable.ts';
 import { describeRequestIds } from '../../admin/request-ids.ts';
 import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
@@ -118,7 +119,7 @@ function describeActivity({
 }: ActivitySample): string[] {
   const summary = [
     `In ${seconds} s, clients made ${formatCountWithNoun(total.reads, 'read')} and ${formatCountWithNoun(total.writes, 'write')}.`,
-    `Sampled nodes: ${nodes.join(', ')}.`,
+    `Sampled ${nodes.length === 1 ? 'node' : 'nodes'}: ${sortedIds(nodes).join(', ')}.`,
     ...(skipped > 0 ? [`Warning: ${formatCountWithNoun(skipped, 'more request')} came too fast to be counted.`] : []),
     ...warnings.map((warning) => `Warning: ${warning}`),
   ];

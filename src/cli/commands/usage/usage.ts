@@ -1,4 +1,4 @@
-import { countText } from '../../../base/format.ts';
+import { countText, formatCountWithNoun } from '../../../base/format.ts';
 import { rejectWildcardPrefix } from '../../../base/wildcard-prefix.ts';
 import { loadOperatorAccess } from '../../admin/admin-client.ts';
 import { loadNodeAccess } from '../../admin/client-access.ts';
@@ -41,8 +41,11 @@ export async function usageCommand(prefix: string | undefined, options: UsageOpt
   const progress = createDelayedProgressLine();
   const showSampling = (secondsLeft: number) => progress.show('sampling', `sampling requests: ${secondsLeft} s left`);
   const showListing = (items: number, storeItems: number) => {
-    const total = scope.prefix === '' ? ` of ${countText(Math.max(items, storeItems))}` : '';
-    progress.show('listing', `listing: ${countText(items)}${total} items`);
+    const listed =
+      scope.prefix === ''
+        ? `${countText(items)} of ${formatCountWithNoun(Math.max(items, storeItems), 'item')}`
+        : formatCountWithNoun(items, 'item');
+    progress.show('listing', `listing: ${listed}`);
   };
   try {
     // Sample first: the listing may take a while, and would itself slow down the requests.
