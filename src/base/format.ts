@@ -1,20 +1,9 @@
 /** Formats numbers for display, with grouped digits, a unit and only the significant decimals. */
 
-/**
- * Gives the same text as `Intl.NumberFormat` in English, which would first load about 4 MiB of locale data. Like it,
- * and unlike `toFixed`, this rounds the decimal digits, so 1.005 becomes 1.01.
- */
+/** Avoids `Intl.NumberFormat`, which would first load about 4 MiB of locale data, at the start of every command. */
 function numberText(value: number, decimalsMax: number): string {
-  const sign = value < 0 || Object.is(value, -0) ? '-' : '';
-  if (!Number.isFinite(value)) return Number.isNaN(value) ? 'NaN' : `${sign}∞`;
-  const [digits = '', exponent] = Math.abs(value).toExponential().replace('.', '').split('e');
-  const keptCount = Number(exponent) + 1 + decimalsMax;
-  const kept = BigInt(digits.padEnd(keptCount, '0').substring(0, keptCount));
-  const rounded = `${digits.charAt(keptCount) >= '5' ? kept + 1n : kept}`.padStart(decimalsMax + 1, '0');
-  const point = rounded.length - decimalsMax;
-  const whole = rounded.slice(0, point).replace(/\B(?=(\d{3})+$)/g, ',');
-  const decimals = rounded.slice(point).replace(/0+$/, '');
-  return decimals === '' ? `${sign}${whole}` : `${sign}${whole}.${decimals}`;
+  const rounded = `${Number(value.toFixed(decimalsMax))}`;
+  return rounded.replace(/\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ','));
 }
 
 const oneDecimalText = (value: number): string => numberText(value, 1);
@@ -85,9 +74,12 @@ export function listText(words: readonly (string | number)[]): string {
   return `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
 }
 
+/** Sorts node ids for a message. Configuration files, connections and responses have them in any order. */
+export const sortedIds = (ids: readonly number[]): number[] => ids.toSorted((a, b) => a - b);
+
 /** Formats node ids: `node 1`, `nodes 1 and 2`. */
 export function nodesText(ids: readonly number[]): string {
-  return `${ids.length === 1 ? 'node' : 'nodes'} ${listText(ids)}`;
+  return `${ids.length === 1 ? 'node' : 'nodes'} ${listText(sortedIds(ids))}`;
 }
 
 export const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);

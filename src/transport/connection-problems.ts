@@ -1,7 +1,6 @@
 // Formats messages that explain which peers are not connected and why.
 
-import { nodesText } from '../base/format.ts';
-import { sortedIds } from '../base/node-ids.ts';
+import { nodesText, sortedIds } from '../base/format.ts';
 import type { ConnectionProblem } from './types.ts';
 
 /** A peer that is not connected, with the reason. */

@@ -1,6 +1,6 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
+import { sortedIds } from '../../base/format.ts';
 import { lookupHostOnce } from '../../base/names.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import { isNodeCertificate } from '../../base/node-names.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
 import { withTrustAnchors } from '../../base/trust-anchors.ts';

@@ -1,4 +1,4 @@
-import { sortedIds } from '../../base/node-ids.ts';
+import { sortedIds } from '../../base/format.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { NodeStatus } from '../../server/feed/reading.ts';

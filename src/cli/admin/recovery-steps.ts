@@ -1,5 +1,4 @@
 import { capitalize, nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import { printable } from '../../base/printable.ts';
 import { shellQuote } from '../../base/shell.ts';
 import { nodeDirectory } from '../../config/load.ts';
@@ -44,5 +43,5 @@ export function describeRecoveryAdvice({ nodes, steps }: RecoveryAdvice, width: 
     fitLine(`${i + 1}. ${text}`, width, 3),
     ...commands.map((command) => `     ${command}`),
   ]);
-  return `\n${capitalize(nodesText(sortedIds(nodes)))} lost data, and only a leader can repair that.\n${lines.join('\n')}\n`;
+  return `\n${capitalize(nodesText(nodes))} lost data, and only a leader can repair that.\n${lines.join('\n')}\n`;
 }

@@ -1,5 +1,4 @@
 import { nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import type { CheckBody } from '../../server/admin/members.ts';
 import { connectMembersClient, type MemberOptions } from '../admin/members-access.ts';
 import { formatTable, print } from '../terminal/output.ts';
@@ -31,7 +30,7 @@ function describeCheckResult(body: CheckBody): string {
 function summarizeCheck(body: CheckBody): string {
   const { digest, nodes } = body;
   if (allDigestsMatch(body)) return 'All replicas hold the same state.';
-  const differing = sortedIds(nodes.filter(({ differs }) => differs).map(({ id }) => id));
+  const differing = nodes.filter(({ differs }) => differs).map(({ id }) => id);
   if (differing.length > 0 && digest === '')
     return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters agrees, so the correct state is unknown.`;
   const guide = 'see docs/guides/troubleshooting.md, "Replicas have diverged"';
@@ -39,6 +38,6 @@ function summarizeCheck(body: CheckBody): string {
     return `The state of ${nodesText(differing)} differs from that of the majority. It takes itself out of service; ${guide}.`;
   if (differing.length > 1)
     return `The states of ${nodesText(differing)} differ from that of the majority. They take themselves out of service; ${guide}.`;
-  const unresponsive = sortedIds(nodes.filter((node) => node.digest === null).map(({ id }) => id));
+  const unresponsive = nodes.filter((node) => node.digest === null).map(({ id }) => id);
   return `No difference was found, but ${nodesText(unresponsive)} did not report a digest. \`raftkv status\` shows which nodes are up.`;
 }

@@ -1,8 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
-import { formatCountWithNoun } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
+import { formatCountWithNoun, sortedIds } from '../../base/format.ts';
 import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { bootstrapCluster } from '../../offline/bootstrap.ts';

@@ -1,8 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
 import { distinctCauses } from '../../base/cause.ts';
-import { bytesText, formatCountWithNoun } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
+import { bytesText, formatCountWithNoun, sortedIds } from '../../base/format.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';

@@ -1,4 +1,4 @@
-import { sortedIds } from '../../base/node-ids.ts';
+import { sortedIds } from '../../base/format.ts';
 import { isIneligible } from '../../raft/eligibility.ts';
 import {
   DIRECTORY_UNKNOWN,

@@ -1,5 +1,4 @@
 import { capitalize, formatCountWithNoun, nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import type { Campaign, Election, LeaderLossCause } from './election.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
@@ -121,7 +120,7 @@ function describeFirstEntry({ leader, persistedMs, appends, committedMs, causes 
 
 /** Returns a sentence with the given nodes as its subject, or an empty string if there are no nodes. */
 const sentenceAbout = (nodes: readonly number[], what: string): string =>
-  nodes.length === 0 ? '' : `${capitalize(nodesText(sortedIds(nodes)))} ${what}`;
+  nodes.length === 0 ? '' : `${capitalize(nodesText(nodes))} ${what}`;
 
 const joinSentences = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
 

@@ -2,8 +2,7 @@
 // describes them for the log and the status report.
 
 import { type Cause, causeOf, firstCause } from '../../base/cause.ts';
-import { nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
+import { nodesText, sortedIds } from '../../base/format.ts';
 import { baseLevel } from '../../base/versions.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Cause, causeOf, NO_CAUSE } from '../../base/cause.ts';
 import { nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import { highestLevelForProtocol, supportedVersions } from '../../base/versions.ts';
 import { createVoterConfiguration, findMemberDetail } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -209,7 +208,7 @@ export class Bootstrap {
       )
       .map(([id]) => id);
     if (members.length > 0) {
-      const belong = `${nodesText(sortedIds(members))} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
+      const belong = `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
       return causeOf('awaitingLeader', `${belong}: this node waits for its leader${absent}`);
     }
     if (missing.length === 0)

@@ -1,5 +1,4 @@
 import { nodesText } from '../../base/format.ts';
-import { sortedIds } from '../../base/node-ids.ts';
 import { baseLevel } from '../../base/versions.ts';
 import type { NextLevel } from '../../replica/replica.ts';
 
@@ -35,5 +34,5 @@ export function describeUpgrade(nodes: readonly UpgradeReport[]): string {
   const builds = new Map<string, number[]>();
   for (const { id, version, build = version } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);
   if (builds.size < 2) return '';
-  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${nodesText(sortedIds(ids))}`).join(', ')}`;
+  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${nodesText(ids)}`).join(', ')}`;
 }

@@ -1,8 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../../base/addresses.ts';
 import { RaftkvError } from '../../../base/errors.ts';
-import { capitalize } from '../../../base/format.ts';
-import { sortedIds } from '../../../base/node-ids.ts';
+import { capitalize, sortedIds } from '../../../base/format.ts';
 import { findNode, toMemberRecord } from '../../../config/load.ts';
 import { type Config, nodeSchema } from '../../../config/schema.ts';
 import type { MemberChange, NodeAddress } from '../../../raft/state/types.ts';

@@ -1,5 +1,4 @@
-import { formatCountWithNoun } from '../../../base/format.ts';
-import { sortedIds } from '../../../base/node-ids.ts';
+import { formatCountWithNoun, sortedIds } from '../../../base/format.ts';
 import { loadConfig, nodeDirectory } from '../../../config/load.ts';
 import type { Config } from '../../../config/schema.ts';
 import { type BootstrapResult, bootstrapCluster } from '../../../offline/bootstrap.ts';

@@ -5,7 +5,6 @@ import { relative } from 'node:path';
 import { hostAndPort, isLoopback, isWildcard } from '../../../base/addresses.ts';
 import { nodesText } from '../../../base/format.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { sortedIds } from '../../../base/node-ids.ts';
 import { thisPlatform } from '../../../base/platform.ts';
 import { printable } from '../../../base/printable.ts';
 import { shellQuote } from '../../../base/shell.ts';
@@ -107,7 +106,7 @@ function reachableHost(node: NodeConfig, listening: string): string {
 }
 
 function nonMembersText(ids: readonly number[]): string {
-  return `The cluster was created without ${nodesText(sortedIds(ids))}.`;
+  return `The cluster was created without ${nodesText(ids)}.`;
 }
 
 function describeNonMembers(config: Config, ids: readonly number[]): string {

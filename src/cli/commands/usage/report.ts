@@ -5,8 +5,8 @@ import {
   formatCountWithNoun,
   percentText,
   rateText,
+  sortedIds,
 } from '../../../base/format.ts';
-import { sortedIds } from '../../../base/node-ids.ts';
 import { printable } from '../../../base/printable.ts';
 import { describeRequestIds } from '../../admin/request-ids.ts';
 import { bytesField, formatTable, keyText } from '../../terminal/output.ts';
