@@ -31,10 +31,10 @@ const usualPorts: string[] = readFileSync(join(installed, 'cluster.json'), 'utf8
 const { ports, release } = await reservePorts(usualPorts.length);
 const withFreePorts = (file: string) =>
   readFileSync(join(installed, file), 'utf8').replace(PORT, (port) => `${ports[usualPorts.indexOf(port)]}`);
-const [, quickStart = ''] = withFreePorts('README.md').split(/^## /m);
-const find = (pattern: RegExp) => quickStart.match(pattern) ?? assert.fail(`the quick start lacks ${pattern}`);
-const block = (language: string, start = '') =>
-  find(new RegExp(`(?<=\`{3}${language} played\\n)${start}.*?(?=\`{3})`, 's'))[0];
+const readme = withFreePorts('README.md');
+const find = (pattern: RegExp, page = readme) => page.match(pattern) ?? assert.fail(`the quick start lacks ${pattern}`);
+const block = (language: string, page = readme) =>
+  find(new RegExp(`(?<=\`{3}${language} played\\n).*?(?=\`{3})`, 's'), page)[0];
 writeFileSync(join(project, 'cluster.json'), withFreePorts('cluster.json'));
 writeFileSync(join(project, 'hello.mjs'), block('js'));
 
@@ -52,7 +52,8 @@ try {
   const telnet = connect({ host: '127.0.0.1', port: Number(find(/telnet \S+ (\d+)/)[1]), signal });
   for (const [, line] of block('memcached').matchAll(/^> (.*)/gm)) telnet.write(`${line}\r\n`);
   assert.equal((await text(telnet)).replaceAll('\r', ''), block('memcached').replace(/^> .*\n/gm, ''));
-  await run(['sh', '-ec', block('console', '. raftkv').replace(/^\$ /gm, '')], within);
+  const commands = block('console', withFreePorts('docs/guides/local-cluster.md'));
+  await run(['sh', '-ec', commands.replace(/^\$ /gm, '')], within);
   await run(['node', 'hello.mjs'], within);
   for (const url of find(/http:\/\/127[^>]+/g)) {
     const response = await fetch(url, { headers: { accept: 'text/html' }, signal });
