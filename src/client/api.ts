@@ -190,11 +190,14 @@ export interface Change {
  * writes. Prefer {@link TransactionContext}, which also has `add`, `incr` and `sum`.
  */
 export interface Transaction {
-  /** Returns the value as UTF-8 text, or null if the key does not exist. */
+  /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or null if the key does not exist. A large integer may be a `bigint`. */
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
-  /** Returns the item with its metadata, or null. `unique` is empty for an item that this transaction writes. */
+  /**
+   * Returns the value as bytes with its metadata, or `null` if the key does not exist. `unique` is empty for an item
+   * that this transaction writes.
+   */
   getItem(key: string): Promise<Item | null>;
   /** Stores the value when the transaction commits. */
   set(key: string, value: string | Uint8Array, options?: SetOptions): void;
@@ -209,11 +212,11 @@ export interface Transaction {
  * {@link TransactionContext}, which also has `sum`.
  */
 export interface RaftkvTransaction extends Transaction {
-  /** Stores the value only if the key does not exist. Returns whether it will be stored. */
+  /** Stores the value at the commit only if the key does not exist, and returns whether it will. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
   /**
-   * Adds `by` to a counter and returns the result. If that would cross a bound, or the item is not a number, it rejects
-   * with `REQUEST_REFUSED`, and the whole transaction fails.
+   * Reads a counter, adds `by` to it, and returns the new count. If that would cross a bound, or the item is not a
+   * number, it rejects with `REQUEST_REFUSED`, and the whole transaction fails.
    */
   incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
 }
@@ -221,9 +224,10 @@ export interface RaftkvTransaction extends Transaction {
 /** What `transact` passes to its function. Later versions may add members. */
 export interface TransactionContext extends RaftkvTransaction {
   /**
-   * Like `incr`, but returns nothing and does not read the counter, so concurrent additions do not conflict. The
-   * commit judges the counter's net change, and a crossed bound refuses the whole transaction. An increase after a
-   * decrease without `min` does read the counter, because it may have stopped at 0.
+   * Adds `by` to a counter when the transaction commits, without reading the counter. Concurrent sums therefore do not
+   * conflict. Within one transaction, the bounds apply to the total of consecutive sums on a key, and a crossed bound
+   * refuses the whole transaction. An increase after a decrease without `min` does read the counter, because it may
+   * have stopped at 0.
    */
   sum(key: string, by: number | bigint, options?: IncrOptions): void;
 }
@@ -286,39 +290,39 @@ export interface CallTrace {
  * - `MESSAGE_INVALID`: a node sent a response that the client does not understand.
  */
 export interface Client {
-  /** Returns the value as UTF-8 text, or null if the key does not exist. */
+  /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or null if the key does not exist. A large integer may be a `bigint`. */
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
-  /** Returns the value as bytes with its metadata, or null if the key does not exist. */
+  /** Returns the value as bytes with its metadata, or `null` if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
   /**
-   * Returns the values that exist. Reads from one moment whatever one transaction can write: 1,000 keys, whose values
-   * total at most the item limit plus 64 KiB.
+   * Returns a `Map` of the values that exist, as text. They are one consistent snapshot, up to the size of a
+   * transaction: 1,000 keys, whose values total at most the item limit plus 64 KiB.
    */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   /** Stores the value, replacing any existing item. It never expires, unless `options` sets or keeps a TTL. */
   set(key: string, value: string | Uint8Array, options?: SetOptions & CallOptions): Promise<void>;
-  /** Stores the value as JSON. A `bigint` is written as a number. */
+  /** Stores the value as JSON, replacing any existing item. A `bigint` is written as a number. */
   setJson(key: string, value: unknown, options?: SetOptions & CallOptions): Promise<void>;
-  /** Stores the value only if the key does not exist. Returns whether it was stored. */
+  /** Stores the value only if the key does not exist, and returns whether it did. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions & CallOptions): Promise<boolean>;
-  /** Stores the value only if the item still has this `unique`. Returns whether it was stored. */
+  /** Stores the value only if the item still has the version `unique`, and returns whether it did. */
   cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions & CallOptions): Promise<boolean>;
-  /** Deletes the item; with `unique`, only if it still has that version. Returns whether it was deleted. */
+  /** Deletes the item, and returns whether it did. With `unique`, it deletes only that version. */
   delete(key: string, unique?: string): Promise<boolean>;
   /**
-   * Adds `by` to a counter and returns the result. A missing counter counts as 0. Without `min`, a decrease stops at 0.
-   * With `min` or `max`, the result is negative if the counter is in debt.
+   * Adds `by` to a counter, and returns the new count. A missing counter counts as 0. Without `min`, a decrease stops
+   * at 0. With `min` or `max`, the result is negative if the counter is in debt.
    */
   incr(key: string, by?: number | bigint, options?: IncrOptions & CallOptions): Promise<bigint>;
-  /** Sets the item's TTL, or removes it without `ttlSeconds`. Returns whether the item exists. */
+  /** Sets or removes the item's TTL, and returns whether it did. Without `ttlSeconds`, it removes the TTL. */
   touch(key: string, ttlSeconds?: number): Promise<boolean>;
   /**
-   * Replaces the item's text with the result of `change`, and returns that result. Null stands for no item. `change` is
-   * called again if another client writes the item concurrently. The item keeps its TTL and flags unless `options` sets
-   * them. A client applies its updates of one key in order, and combines those that are queued into one write.
-   * A result that contains what decoding has damaged is refused with the reason `LOSSY_VALUE`.
+   * Atomically replaces the item's text with the result of `change`, and returns that result. Null stands for no item.
+   * `change` may run more than once, so it must have no side effects. The item keeps its TTL and flags unless `options`
+   * sets them. A client applies its updates of one key in order, and combines those that are queued into one write. A
+   * result that contains what decoding has damaged is refused with the reason `LOSSY_VALUE`.
    */
   update<Text extends string | null>(
     key: string,
@@ -326,32 +330,34 @@ export interface Client {
     options?: UpdateOptions,
   ): Promise<Text>;
   /**
-   * Runs `work` and then commits its writes atomically, or none of them if it throws. If an item that it read has
-   * changed, `work` runs again, so it should have no side effects. A discarded run may see inconsistent data.
+   * Runs `work`, commits its writes atomically, and returns its result. Nothing is committed if `work` throws. If an
+   * item that it read has changed, `work` runs again, so it must have no side effects. A discarded run may see
+   * inconsistent data.
    */
   transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
   /**
-   * Returns all items whose keys start with `prefix`, or the first `limit`, in key order. Up to 1,000 items and 1 MiB
-   * are one consistent snapshot. More are read in several.
+   * Returns a `Map` of the items whose keys start with `prefix`, in key order. `limit` returns only the first items. Up
+   * to 1,000 items and 1 MiB are one consistent snapshot. More are read in several.
    */
   list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
   /**
-   * Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. It is not
-   * atomic, so a call that fails may have deleted some of them. A prefix that ends in `*` and selects nothing is refused.
+   * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
+   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * selects nothing is refused.
    */
   deleteAll(prefix: string): Promise<number>;
   /**
-   * Subscribes to the items whose keys start with `prefix`, and resolves once the mirror is complete. The subscription
+   * Subscribes to the items whose keys start with `prefix`, and resolves once their mirror is loaded. The subscription
    * survives node failures, and ends when `signal` is aborted or the client is closed.
    */
   follow(prefix: string, options?: FollowOptions): Promise<Copy>;
   /**
-   * Calls `onChange` for each write that a node applies, until `signal` is aborted or the client is closed. It is meant
-   * for debugging: the call rejects with `WATCH_ENDED` if it falls behind and misses writes, or if the node fails. If
-   * `onChange` throws, the watch ends and the call rejects with that error.
+   * Calls `onChange` for each write of any client, for debugging. It resolves when `signal` is aborted or the client is
+   * closed. It rejects with `WATCH_ENDED` if it falls behind and misses writes, or if the node fails. If `onChange`
+   * throws, the watch ends and the call rejects with that error.
    */
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void>;
-  /** Rejects pending calls and closes the connections. */
+  /** Closes the client, without releasing its locks or ephemeral keys. Pending calls are rejected. */
   close(): void;
   /** Calls `close()`, for `using`. */
   [Symbol.dispose](): void;
@@ -364,22 +370,39 @@ export interface RaftkvClient extends Client {
   /** Aborted as soon as `close` is called. */
   readonly closeSignal: AbortSignal;
   // The number is ignored. It lets `keys.map(store.get)` compile, and unlike an overload, also wrappers with `...args`.
+  /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string, options?: CallOptionsOrIgnored | number): Promise<string | null>;
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
   getJson<Type = unknown>(key: string, options?: CallOptionsOrIgnored | number): Promise<Type | null>;
+  /** Returns the value as bytes with its metadata, or `null` if the key does not exist. */
   getItem(key: string, options?: CallOptionsOrIgnored | number): Promise<Item | null>;
+  /**
+   * Returns a `Map` of the values that exist, as text. They are one consistent snapshot, up to the size of a
+   * transaction: 1,000 keys, whose values total at most the item limit plus 64 KiB.
+   */
   getMany(keys: Iterable<string>, options?: CallOptionsOrIgnored | number): Promise<Map<string, string>>;
   /**
    * Deletes the item, and returns whether it did. `delete(key, unique)` and `delete(key, { unique, signal })` delete
-   * it only if it still has that version.
+   * only that version.
    */
   delete(key: string, unique?: string | ConditionalOptions, options?: CallOptions): Promise<boolean>;
+  /**
+   * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
+   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * selects nothing is refused.
+   */
   deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
   // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
+  /**
+   * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
+   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * selects nothing is refused.
+   */
   deleteAll(prefix: string): Promise<number>;
   /**
-   * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
-   * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
-   * The third argument can also be `{ unique, signal }`.
+   * Sets or removes the item's TTL, and returns whether it did. Without `ttlSeconds`, it removes the TTL. With
+   * `unique`, it changes only that version. The third argument can also be `{ unique, signal }`. Subscribers are not
+   * notified.
    */
   touch(
     key: string,
@@ -387,39 +410,58 @@ export interface RaftkvClient extends Client {
     unique?: string | ConditionalOptions,
     options?: CallOptions,
   ): Promise<boolean>;
-  /** Like `update`, for a JSON value. */
+  /**
+   * Atomically replaces the item's JSON value with the result of `change`, and returns that result. Null stands for no
+   * item. `change` may run more than once, so it must have no side effects. The item keeps its TTL and flags unless
+   * `options` sets them.
+   */
   updateJson<Type = unknown, Result extends Type | null = Type>(
     key: string,
     change: (value: Type | null) => Result,
     options?: UpdateOptions,
   ): Promise<Result>;
+  /**
+   * Runs `work`, commits its writes atomically, and returns its result. Nothing is committed if `work` throws. If an
+   * item that it read has changed, `work` runs again, so it must have no side effects. A discarded run may see
+   * inconsistent data.
+   */
   transact<Result>(
     work: (transaction: TransactionContext) => Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result>;
-  /** Like `list`, but returns the values parsed as JSON. */
+  /** Returns a `Map` of the JSON values whose keys start with `prefix`, in key order. */
   listJson<Type = unknown>(prefix: string, options?: ListOptions): Promise<Map<string, Type>>;
-  /** Iterates over all items whose keys start with `prefix`, in key order. Each page is a separate snapshot. */
+  /**
+   * Iterates over the keys that start with `prefix` and their items, in key order. Each page is a separate snapshot.
+   */
   entries(prefix: string, options?: IterateOptions): AsyncIterableIterator<[key: string, item: Item]>;
-  /** Like `entries`, but transfers only the keys. */
+  /** Iterates over the keys that start with `prefix`, without transferring their values. */
   keys(prefix: string, options?: IterateOptions): AsyncIterableIterator<string>;
+  /**
+   * Subscribes to the items whose keys start with `prefix`, and resolves once their mirror is loaded. The subscription
+   * survives node failures, and ends when `signal` is aborted or the client is closed.
+   */
   follow(prefix: string, options?: FollowOptions): Promise<Subscription>;
-  /** Like `follow`, but the mirror has the values parsed as JSON. Accessing a value that is not JSON throws. */
+  /**
+   * Subscribes to the items whose keys start with `prefix`, and mirrors their values parsed as JSON. Accessing a value
+   * that is not JSON throws.
+   */
   followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Subscription<Type>>;
-  /** Adds an event listener. */
+  /** Adds an event listener, and returns the client. */
   on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
-  /** Adds a listener for the next such event only. */
+  /** Adds a listener for the next such event only, and returns the client. */
   once<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
-  /** The same as `off`. The helpers of `node:events` call it. */
+  /** Does the same as `off`, under the name that the helpers of `node:events` call. */
   removeListener<Event extends keyof ClientEvents>(
     event: Event,
     listener: (details: ClientEvents[Event]) => void,
   ): RaftkvClient;
-  /** Removes an event listener. */
+  /** Removes an event listener, and returns the client. */
   off<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): RaftkvClient;
   /**
-   * Rejects pending calls, ends all subscriptions, locks, elections and holds, and closes the connections. Locks and
-   * holds are not released: their signals are aborted and their items expire. The promise never rejects.
+   * Closes the client, without releasing its locks or ephemeral keys. Their signals are aborted, and their items
+   * expire. Subscriptions and elections end. Pending calls are rejected, or with `drain`, may finish first. The promise
+   * never rejects.
    */
   close(options?: CloseOptions & AnyValue): Promise<void>;
   /** Awaits `close({ drain: true })`, for `await using`. */

@@ -25,7 +25,8 @@ const UNSAFE_INTEGER = new RegExp(
 );
 
 /**
- * Like `JSON.parse`, but an integer becomes a `bigint` if a number would change its digits, as in `getJson`.
+ * Parses JSON as `getJson` does, keeping large integers exact. An integer becomes a `bigint` if a number would change
+ * its digits.
  * @throws RaftkvError REQUEST_REFUSED with the reason `INVALID_JSON`
  */
 export function parseJson<Value = Parsed>(text: string | Buffer): Value {
@@ -35,7 +36,7 @@ export function parseJson<Value = Parsed>(text: string | Buffer): Value {
 }
 
 /**
- * Like `JSON.stringify`, but writes a `bigint` as a number, as `setJson` does.
+ * Returns the JSON text that `setJson` would store, with each `bigint` as a number.
  * @throws RaftkvError REQUEST_INVALID if JSON cannot hold the value
  */
 export function stringifyJson(value: unknown): string {

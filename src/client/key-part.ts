@@ -13,8 +13,9 @@ const PART_BYTES_MAX = 64;
 const ESCAPED_IN_PART = /[% :/\p{Cc}]/gu;
 
 /**
- * Encodes any text for use in a key, as in `user:${keyPart(name)}`. Different texts give different results, of 1 to 64
- * bytes. Spaces, control characters, `%`, `:` and `/` are percent-encoded, and the end of a long text is hashed.
+ * Encodes any text for use as a part of a key. An example is `user:${keyPart(name)}`. Different texts give different
+ * results, of 1 to 64 bytes. Spaces, control characters, `%`, `:` and `/` are percent-encoded, and the end of a long
+ * text is hashed.
  * @throws RaftkvError REQUEST_INVALID for other types, so that all missing values do not share the key `undefined`
  */
 export function keyPart(text: string | number | bigint): string {

@@ -27,7 +27,10 @@ export { type ErrorCode, type ErrorReason, RaftkvError };
  * @throws RaftkvError CONFIG_INVALID
  */
 export function connect(url: string | URL, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient;
-/** Returns a client, which connects on its first call. @throws RaftkvError CONFIG_INVALID */
+/**
+ * Returns a client, which connects on its first call.
+ * @throws RaftkvError CONFIG_INVALID
+ */
 export function connect(options: ConnectOptions): RaftkvClient;
 export function connect(target: string | URL | ConnectOptions, options?: Omit<ConnectOptions, 'nodes'>): RaftkvClient {
   const isUrl = typeof target === 'string' || target instanceof URL;

@@ -14,14 +14,15 @@ import { signalOptionOf } from './call-options.ts';
 /** A counter that can go below 0. It has 64 bits, and wraps around from 2^63 - 1 to -2^63. */
 export interface Counter {
   /**
-   * Adds `by`, which defaults to 1 and may be negative, and returns the new total. An index or key in place of
+   * Adds `by`, which may be negative, and returns the new total. `by` defaults to 1. An index or key in place of
    * `options` is ignored, so that `amounts.map(add)` works.
    * @throws RaftkvError as `Client` does
    */
   add(by?: number | bigint, options?: CallOptionsOrIgnored | number): Promise<bigint>;
-  /** Returns the total; 0 if there is no such counter. */
+  /** Returns the total, or 0 if the counter does not exist. */
   total(options: CallOptions | undefined): Promise<bigint>;
-  /** A separate signature, so that `add().then(total)` compiles. */
+  // A separate signature, so that `add().then(total)` compiles.
+  /** Returns the total, or 0 if the counter does not exist. */
   total(): Promise<bigint>;
 }
 

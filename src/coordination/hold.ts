@@ -21,7 +21,10 @@ import { releaseMethods } from './release.ts';
 export interface Hold {
   /** Aborted when the item is overwritten with a different value, or the client is closed. */
   readonly signal: AbortSignal;
-  /** Deletes the item, unless someone else has written it since. @throws RaftkvError as `Client` does */
+  /**
+   * Stops renewing the ephemeral key, and deletes it. If someone else has written the item since, it stays.
+   * @throws RaftkvError as `Client` does
+   */
   release(): Promise<void>;
   /** Calls `release`, for `await using`. Never rejects: an item that cannot be deleted expires. */
   [Symbol.asyncDispose](): Promise<void>;

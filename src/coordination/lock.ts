@@ -44,8 +44,9 @@ export interface Lock {
 /** What a lock or leadership that was taken through `Store` offers beyond its base type. */
 export interface Fenced<Store extends Client = RaftkvClient> {
   /**
-   * Like the client's `transact`, but the cluster commits only while this lock is still held.
-   * @throws RaftkvError LOCK_LOST, in which case nothing was changed
+   * Runs a transaction that commits only while this lock is still held. In other respects it is like the client's
+   * `transact`.
+   * @throws RaftkvError LOCK_LOST, in which case this transaction has changed nothing
    */
   readonly transact: Store['transact'];
 }

@@ -63,14 +63,17 @@ function contextOf(client: Client): WaitContext {
 
 type LockedWork<Store extends Client, Result> = (held: Lock & Fenced<Store>) => Result | PromiseLike<Result>;
 
-/** Like `lock` with `work`, but returns null without calling `work` if someone else holds the lock. */
+/** Takes the lock `key` as `lock` does, but returns `null` if the lock is taken. In that case, `work` is not called. */
 export function tryLock<Store extends Client, Result>(
   client: Store,
   key: string,
   options: WaitOptions,
   work: LockedWork<Store, Result>,
 ): Promise<Result | null>;
-/** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
+/**
+ * Takes the lock `key` as `lock` does, but returns `null` if the lock is taken. Without `work`, you must release the
+ * lock yourself.
+ */
 export function tryLock<Store extends Client>(
   client: Store,
   key: string,
@@ -81,8 +84,9 @@ export function tryLock(...args: LockArguments): Promise<unknown> {
 }
 
 /**
- * Waits for the lock `key`, calls `work`, and releases the lock. Settles as `work` does, even if the lock cannot be
- * released, in which case it expires. Losing the lock aborts `held.signal`, but does not interrupt `work`.
+ * Waits for the lock `key`, and holds it while `work` runs or until you release it. Settles as `work` does, even if the
+ * lock cannot be released, in which case it expires. Losing the lock aborts `held.signal`, but does not interrupt
+ * `work`.
  * @throws what `work` throws; RaftkvError LOCK_LOST if it returns after the lock was lost. Before it is called:
  * RaftkvError as `Client` does, or the reason of `signal`
  */
@@ -93,7 +97,8 @@ export function lock<Store extends Client, Result>(
   work: LockedWork<Store, Result>,
 ): Promise<Result>;
 /**
- * Waits for the lock `key`, and keeps it until it is released.
+ * Waits for the lock `key`, and holds it while `work` runs or until you release it. Without `work`, you must release
+ * the lock yourself.
  * @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted first
  */
 export function lock<Store extends Client>(
@@ -130,9 +135,10 @@ async function callLock(
 }
 
 /**
- * Calls `work` whenever this candidate wins the election `key`. If it loses the leadership, the signal passed to `work`
- * is aborted, and it becomes a candidate again once `work` has ended. Resolves when `work` returns while still leading,
- * `signal` is aborted, or the client is closed. Keeps retrying while no node is reachable.
+ * Runs for the election `key`, and calls `work` each time that this process becomes the leader. If it loses the
+ * leadership, the signal passed to `work` is aborted, and it becomes a candidate again once `work` has ended. Resolves
+ * when `work` returns while still leading, `signal` is aborted, or the client is closed. Keeps retrying while no node
+ * is reachable.
  * @throws what `work` throws while it leads; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
  */
 export async function lead<Store extends Client>(
@@ -149,7 +155,9 @@ export async function lead<Store extends Client>(
   return runForLeadership(contextOf(client), key, { ttlSeconds, value, signal }, work);
 }
 
-/** Returns the `value` of whoever leads the election or holds the lock `key`: '' for none, null if nobody does. */
+/**
+ * Returns the `value` of the leader or lock holder, or `null` if there is none. A holder without a `value` gives `''`.
+ */
 export function currentLeader(
   client: Client,
   key: string,
@@ -162,7 +170,10 @@ export async function currentLeader(client: Client, key: string): Promise<string
   return text === null ? null : lockValueOf(text);
 }
 
-/** Stores an ephemeral item, and renews it until it is released. If the process dies, it expires after `ttlSeconds`. */
+/**
+ * Stores an ephemeral key, and renews it until it is released or the process exits. If the process dies, the item
+ * expires after `ttlSeconds`.
+ */
 export async function hold(client: Client, key: string, value: string, options: HoldOptions): Promise<Hold> {
   checkUnused('hold', 4, arguments);
   checkClient(client);
@@ -172,7 +183,7 @@ export async function hold(client: Client, key: string, value: string, options: 
   return attributeErrors('hold', key, holdItem(contextOf(client), key, value, options), options.signal);
 }
 
-/** Returns the counter `key`, which works like `Client.incr` but can go below 0. */
+/** Returns a signed counter that is stored under `key`. It works like `Client.incr`, but can go below 0. */
 export function counter(client: Client, key: string): Counter {
   checkUnused('counter', 2, arguments);
   checkClient(client);

@@ -34,8 +34,9 @@ const NODE_OPTION_RULES: OptionRules<NodeOptions> = {
 const CLUSTER_OPTION_RULES: OptionRules<ClusterOptions> = { nodes: NUMBER_RULE, settings: OBJECT_RULE };
 
 /**
- * Starts a node in this process. Resolves when its ports are open; `serving` then tells when it serves. It handles no
- * signals, and never ends the process. While the program blocks the event loop, the node neither answers nor leads.
+ * Starts a node in this process, and resolves when its ports are open. `serving` then tells when it serves. It handles
+ * no signals, and never ends the process. While the application blocks the event loop, the node neither answers nor
+ * leads.
  * @throws RaftkvError that says why the node cannot start
  */
 export async function startNode(options: NodeOptions): Promise<LocalNode> {
@@ -46,8 +47,8 @@ export async function startNode(options: NodeOptions): Promise<LocalNode> {
 }
 
 /**
- * Starts a cluster of processes on this machine, on free ports and with temporary data, for tests. Resolves when every
- * node serves. The nodes end with this process, however it ends.
+ * Starts a disposable cluster of local processes for tests, and resolves when every node is ready. They use free ports
+ * and temporary data, and end with this process, however it ends.
  * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE, NODE_ENDED; FILE_MISSING in a bundle without the package
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<LocalCluster> {
