@@ -1,6 +1,6 @@
 """Charges an account once, within its balance. `charge` in recipes.js and charge.sh use the same keys.
 
-Copy this file beside raftkv.py. docs/guides/transactions.md explains the recipe.
+Copy this file beside raftkv.py. docs/guides/counters.md explains the recipe.
 """
 
 from hashlib import sha256
@@ -12,6 +12,7 @@ def charge(store, account, amount, *, id, ttl, prefix=''):
     """Takes `amount` from the counter `account`, once for each `id` within `ttl` seconds.
 
     Returns the balance, or None if it is too low. After any error, call it again with the same `id`.
+    A repeated `id` is free, so if a customer chooses it, append the request's contents.
     `prefix` is the `keyPrefix` of the Node.js clients.
     """
     # An empty or missing id would make every later charge look like a repetition.

@@ -197,7 +197,8 @@ export async function transfer(store, from, to, amount) {
 
 /**
  * Takes `amount` from the counter `account`, once for each `id` within `ttlSeconds`. Returns the balance, or null if it
- * is too low. charge.py and charge.sh use the same keys.
+ * is too low. A repeated `id` is free, so if a customer chooses it, append the request's contents. charge.py and
+ * charge.sh use the same keys.
  * @param {RaftkvClient} store
  * @param {string} account
  * @param {number | bigint} amount

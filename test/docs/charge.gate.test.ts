@@ -1,4 +1,4 @@
-/** What docs/guides/transactions.md promises of `charge` beyond its trials: on a real cluster, and at a quota. */
+/** What docs/guides/counters.md promises of `charge` beyond its trials: on a real cluster, and at a quota. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';

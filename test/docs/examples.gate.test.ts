@@ -16,7 +16,7 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
  *   digests and node roles. A command without expected output only has to succeed.
  * - In a memcached exchange, lines that start with `> ` are sent to node 1. The others must match the replies exactly.
  * - In JavaScript, a `// …` comment after an awaited or printed value is the expected value. An example that does not
- *   declare `store` is given a connected client.
+ *   declare `store` is given a connected client. `./recipes.js` and `./jobs.js` are those in `examples`.
  */
 
 const run = promisify(execFile);
@@ -131,6 +131,7 @@ async function runProgram(text: string): Promise<void> {
   const addresses = JSON.stringify(cluster.addresses);
   const surroundings = `const store = (await import('raftkv')).connect({ nodes: ${addresses} });`;
   const checked = text
+    .replace(/from '\.\/(recipes|jobs)\.js'/g, "from './examples/$1.js'")
     .replace(/^await (.+); \/\/ (.+)$/gm, 'assert.deepEqual(await $1, $2);')
     .replace(/^console\.log\((.+)\); \/\/ (.+)$/gm, "assert.equal($1, '$2');");
   const own = /\bconst store\b/.test(text);

@@ -53,6 +53,8 @@ const DECLARATIONS = `
   declare const keyv: import('keyv').Keyv;
   declare const sessions: object, fastifyCookie: object, fastifySession: object;
   declare const app: { register(plugin: object, options?: object): Promise<void> };
+  declare function authenticate(request: import('express').Request): Promise<string | null>;
+  declare function translate(body: unknown): Promise<string>;
   declare function buildInvoice(customer: unknown): object;
   declare function buildReport(date: Date, stock: string | null): Promise<string>;
   declare function runExport(): Promise<void>;

@@ -1,4 +1,4 @@
-/** The trials of the recipes in docs/guides/transactions.md that count money, stock or quota. */
+/** The trials of the recipes for money, stock and quota (docs/guides/counters.md, docs/guides/transactions.md). */
 import { spawnSync } from 'node:child_process';
 import { expect, vi } from 'vitest';
 import { counter, keyPart, type RaftkvClient, type TransactionContext } from '../../../src/library/main.ts';
