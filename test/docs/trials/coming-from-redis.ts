@@ -8,7 +8,7 @@ import { blocksOf, evaluate } from './guide-code.ts';
 import { LARGE_ID, type Table, USER_TEXT } from './trial.ts';
 
 const { orderKey, withSlot, publish, subscribe } = await evaluate(
-  blocksOf('coming-from-redis', /./).join('\n'),
+  blocksOf('coming-from-redis', /^\/\*\* ?(@param|$)/m).join('\n'),
   { keyPart, lock, tryLock, sleep, console: { error() {} } },
   '{ orderKey, withSlot, publish, subscribe }',
 );
