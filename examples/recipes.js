@@ -48,9 +48,17 @@ export async function readSession(store, id) {
   return session;
 }
 
-/** @param {RaftkvClient} store @param {string} user */
+/**
+ * Ends the sessions that `createSession` has made for this user, and returns their number.
+ * @param {RaftkvClient} store
+ * @param {string} user
+ */
 export async function logOutEverywhere(store, user) {
-  return store.deleteAll(`session:${keyPart(encodeUser(user))}:`);
+  // `deleteAll` would leave a session that a request is changing.
+  const keys = [];
+  for await (const key of store.keys(`session:${keyPart(encodeUser(user))}:`)) keys.push(key);
+  const results = await Promise.all(keys.map((key) => store.delete(key)));
+  return results.filter((wasDeleted) => wasDeleted).length;
 }
 
 /**

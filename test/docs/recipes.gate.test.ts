@@ -218,6 +218,23 @@ describe('the recipe', () => {
     ]);
   });
 
+  it('for logging out also ends sessions that are being changed', async () => {
+    const ids = await Promise.all(Array.from({ length: 30 }, () => recipes.createSession(store, 'busy')));
+    const writer = newClient();
+    const change = (id: string) =>
+      writer.updateJson<{ views?: number }>(recipes.sessionKey(id), (old) => old && { views: (old.views ?? 0) + 1 });
+    let isChanging = true;
+    await Promise.all(ids.map(change));
+    const loops = ids.map(async (id) => {
+      while (isChanging) await change(id);
+    });
+    const count = await recipes.logOutEverywhere(store, 'busy').finally(() => {
+      isChanging = false;
+    });
+    await Promise.all(loops);
+    expect({ count, left: (await store.list('session:busy:')).size }).toEqual({ count: 30, left: 0 });
+  });
+
   it('for transfers preserves the total while the leader dies', async () => {
     const accounts = ['account:1', 'account:2', 'account:3'];
     await Promise.all(accounts.map((account) => store.set(account, '100')));
