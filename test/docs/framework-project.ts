@@ -63,6 +63,7 @@ const hono = new Hono().use(limiter).get('/ok', (context) => context.text('ok'))
 @UseGuards(ThrottlerGuard)
 class Routes {
   @Get('ok') ok() {}
+  @Get('counted') @Throttle({ default: { blockDuration: 0 } }) counted() {}
   @Get('short') @Throttle({ default: { ttl: 500 } }) short() {}
   @Get('block') @Throttle({ default: { limit: 1, blockDuration: 86_400_000 } }) block() {}
   @Get('no-block') @Throttle({ default: { limit: 1, blockDuration: 0 } }) noBlock() {}

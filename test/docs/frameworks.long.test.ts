@@ -128,7 +128,8 @@ it('compiles under strict TypeScript', () => expect(compilerOutput).toBe(''));
 
 const LIMITED_ROUTES = [
   ['Hono', '/ok'],
-  ['NestJS', '/ok'],
+  // A block would replace the count.
+  ['NestJS', '/counted'],
   ['Fastify', '/ok'],
   ['Better Auth', '/api/auth/ok'],
 ] as const;
@@ -153,6 +154,14 @@ it.each(LIMITED_ROUTES)(
       expect(Number(headers.get('retry-after') ?? headers.get('x-retry-after'))).toBeCloseTo(3600, -3);
   },
 );
+
+it('NestJS admits 10 of 100 concurrent requests that start a block during a leader kill', async () => {
+  const responses = await killLeaderDuring(() =>
+    Promise.all(Array.from({ length: 100 }, (_, i) => send(portOf('NestJS', i), '/ok'))),
+  );
+  expect(responses.map(({ status }) => status).sort()).toEqual([...Array(10).fill(200), ...Array(90).fill(429)]);
+  expect([...(await store.list('')).values()]).toMatchObject([{ ttlSeconds: expect.closeTo(3600, -3) }]);
+});
 
 it.each(['NestJS', 'Fastify'])('%s accepts a window below one second', async (framework) => {
   expect((await send(portOf(framework), '/short')).status).toBe(200);

@@ -1,4 +1,5 @@
 /** The trials of docs/guides/frameworks.md and deployment.md. frameworks.long.test.ts runs the frameworks themselves. */
+import { hash } from 'node:crypto';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, vi } from 'vitest';
 import { rateLimitStore } from '../../../src/adapters/rate-limit.ts';
@@ -7,19 +8,26 @@ import { blocksOf, evaluate } from './guide-code.ts';
 import { LARGE_ID, type Table, USER_TEXT } from './trial.ts';
 
 const MINUTE_MS = 60_000;
-const CODE = blocksOf('frameworks', /^\/\/ (store|fastify|auth|reload)\.ts/).join('\n');
+const CODE = blocksOf('frameworks', /^\/\/ (store|nest|fastify|auth|reload)\.ts/).join('\n');
 
 /** Loads the guide's modules as a process would. Those with the same `shared` are hot reloads of one process. */
 function load(store: RaftkvClient, shared = {}) {
   // Two modules declare the same alias of globalThis.
   const code = CODE.replace(/^const shared = .*$/gm, '');
-  const scope = { shared, connect: () => store, keyPart, rateLimitStore };
-  return evaluate(code, scope, '{ countHit, LimitStore, secondaryStorage, abortPrevious }');
+  const scope = { shared, connect: () => store, hash, keyPart, rateLimitStore, ThrottlerModule: { forRoot: Object } };
+  return evaluate(code, scope, '{ countHit, throttler, LimitStore, secondaryStorage, abortPrevious }');
 }
 
 const countHit = async (store: RaftkvClient, key: string, windowMs = MINUTE_MS) =>
   (await load(store)).countHit(key, windowMs);
 const authOf = async (store: RaftkvClient) => (await load(store)).secondaryStorage;
+
+const DAY_SECONDS = 86_400;
+
+/** Counts a request as NestJS's guard does, by default against a limit of one per minute. */
+async function throttle(store: RaftkvClient, { visitor = 'ada', limit = 1, blockMs = DAY_SECONDS * 1000 } = {}) {
+  return (await load(store)).throttler.storage.increment(visitor, MINUTE_MS, limit, blockMs, 'default');
+}
 
 /** Returns a function that counts a request to the route, as @fastify/rate-limit does. */
 async function routeOf(store: RaftkvClient, url: string, max: unknown = 10) {
@@ -67,6 +75,41 @@ export const FRAMEWORKS: Table = {
         for (const windowMs of [0.5, MINUTE_MS])
           expect(await countHit(store, key, windowMs)).toMatchObject({ hits: 1 });
       expect(await countHit(store, USER_TEXT)).toMatchObject({ hits: 2 });
+    },
+  },
+
+  'docs/guides/frameworks.md increment': {
+    async repeats({ store, repeat, pass }) {
+      await throttle(store);
+      for (const result of await repeat(throttle)) expect(result).toMatchObject({ isBlocked: true });
+      pass(DAY_SECONDS - 60);
+      expect(await throttle(store), 'the block outlasts the window').toMatchObject({ isBlocked: true });
+      pass(61);
+      expect(await throttle(store), 'a blocked request does not extend it').toMatchObject({ isBlocked: false });
+    },
+    async expires({ store, slow, pass }) {
+      await throttle(store);
+      const { isBlocked } = await throttle(slow(61));
+      pass(61);
+      expect(await throttle(store), 'a reported block holds').toMatchObject({ isBlocked });
+      pass(DAY_SECONDS + 1);
+      expect(await store.list('')).toEqual(new Map());
+    },
+    async grows({ store }) {
+      const { storage } = (await load(store)).throttler;
+      const hit = () => storage.increment('ada', MINUTE_MS, 1000, MINUTE_MS, 'default');
+      const results = await Promise.all(Array.from({ length: 2000 }, hit));
+      expect(results.filter(({ isBlocked }) => !isBlocked)).toHaveLength(1000);
+    },
+    async inputs({ store, pass }) {
+      const visitors = ['', USER_TEXT, `${USER_TEXT}!`];
+      for (const isBlocked of [false, true])
+        for (const visitor of visitors)
+          expect(await throttle(store, { visitor, blockMs: 0.5 })).toMatchObject({ isBlocked });
+      pass(2);
+      expect(await throttle(store, { visitor: '' }), 'a short block ends the window').toMatchObject({ totalHits: 1 });
+      for (const limit of [0, Infinity])
+        expect(await throttle(store, { visitor: `${limit}`, limit })).toMatchObject({ isBlocked: limit === 0 });
     },
   },
 
