@@ -18,9 +18,12 @@ const devDependencies: Record<string, string> = JSON.parse(readText('package.jso
 
 /** To move a line to a new major version, change it here too, and run `npm run test:latest`. */
 const PINNED = [
+  '@fastify/cookie@11.1.6',
+  '@fastify/session@11.2.2',
   '@nestjs/cache-manager@12.0.6',
   'cache-manager@8.0.1',
   'cacheable@3.0.0',
+  'fastify@5.12.10',
   'got@16.4.0',
   'keyv@6.3.0',
   'nitro@3.0.26123000',

@@ -18,6 +18,7 @@ import {
   PATIENCE_MS,
   readGuide,
   readRecipe,
+  SESSIONS_SERVER,
   send,
   shutdownOf,
   startApplication,
@@ -218,11 +219,6 @@ it.for([2, 3] as const)('Nitro %i fails only the requests whose calls fail, and 
   });
 });
 
-const LISTEN = `import { once } from 'node:events';
-  const server = app.listen(0, '127.0.0.1');
-  await once(server, 'listening');`;
-const STOP_SERVER = 'await new Promise((resolve) => server.close(resolve));';
-
 async function startServers(...args: Parameters<typeof startInstances>) {
   const { patient, impatient } = await startInstances(...args);
   const withPort = async (instance: typeof patient) => {
@@ -234,10 +230,7 @@ async function startServers(...args: Parameters<typeof startInstances>) {
 
 it("Express's rate limiter admits no request in an outage, recovers and exits", async (context) => {
   const { packages, code } = readRecipe('Rate limiting with Express');
-  const { patient, impatient } = await startServers(context, packages, {
-    code: `${code}\napp.get('/', (req, res) => res.send('ok'));\n${LISTEN}`,
-    shutdown: STOP_SERVER + shutdownOf(CACHING_GUIDE),
-  });
+  const { patient, impatient } = await startServers(context, packages, { code, shutdown: '' });
   expect(await patient.send('/')).toMatchObject({ status: 200 });
   await duringOutage(cluster, async () => {
     expect(await impatient.send('/')).toMatchObject({ status: 500 });
@@ -247,30 +240,24 @@ it("Express's rate limiter admits no request in an outage, recovers and exits", 
   await impatient.expectExitAfterSigterm();
 });
 
-const EXPRESS_SESSIONS = readRecipe('Express', SESSIONS_GUIDE).code;
+const ADA = '{"user":"ada"}';
 const SESSION_SERVERS = [
   {
     name: 'Express',
-    packages: ['express', 'express-session'],
-    code: `${EXPRESS_SESSIONS}
-      app.get('/', (req, res) => res.send(String(req.session.user)));
+    // These routes change a session without replacing it. express-programs.gate.test.ts runs the guide's own.
+    code: `${SESSIONS_SERVER.replace(/^import .*users\.js';$/m, '')}
       app.get('/login', (req, res, next) => {
-        req.session.user = req.query.large ? ${TOO_LARGE} : 'ada';
-        ${findIn(SESSIONS_GUIDE, /save first:\n`(.*)`/)};
+        Object.assign(req.session, { user: req.query.large ? ${TOO_LARGE} : 'ada', logouts: null });
+        ${findIn(SESSIONS_SERVER, /(req\.session\.save.*)/)}
       });
-      app.get('/logout', (req, res, next) => req.session.destroy((error) => (error ? next(error) : res.end())));
-      ${LISTEN}`,
+      app.get('/logout', (req, res, next) => { ${findIn(SESSIONS_SERVER, /(req\.session\.destroy.*)/)} });`,
+    shutdown: '',
   },
   {
     name: 'Fastify',
-    packages: ['fastify', '@fastify/cookie', '@fastify/session', 'express-session'],
-    code: `import fastifyCookie from '@fastify/cookie';
-      import fastifySession from '@fastify/session';
-      import Fastify from 'fastify';
-      ${EXPRESS_SESSIONS.replace(/^.*\b(express|app)\b.*$/gm, '')}
-      const app = Fastify({ trustProxy: true });
-      ${readRecipe('Fastify', SESSIONS_GUIDE).code}
-      app.get('/', async ({ session }) => String(session.user));
+    shutdown: 'await app.close()',
+    code: `${readRecipe('Fastify', SESSIONS_GUIDE).code}
+      app.get('/', async ({ session }) => ({ user: session.user }));
       app.get('/login', ({ session, query }, reply) => {
         session.user = query.large ? ${TOO_LARGE} : 'ada';
         reply.redirect('/');
@@ -283,21 +270,21 @@ const SESSION_SERVERS = [
 
 it.for(SESSION_SERVERS)(
   '$name fails a login or logout that it cannot store, keeps other sessions, and exits',
-  async ({ packages, code }, context) => {
-    const shutdown = STOP_SERVER + shutdownOf(SESSIONS_GUIDE);
+  async ({ name, code, shutdown }, context) => {
+    const { packages } = readRecipe(name, SESSIONS_GUIDE);
     const { patient, impatient } = await startServers(context, packages, { code, shutdown });
     const [large, login] = await Promise.all([patient.send('/login?large=1'), patient.send('/login')]);
     expect({ large, login }).toMatchObject({ large: { status: 500 }, login: { status: 302 } });
     const [cookie] = login.cookie.split(';');
     expect(await patient.send('/login?large=1', cookie)).toMatchObject({ status: 500 });
-    expect(await patient.send('/', cookie)).toMatchObject({ text: 'ada' });
+    expect(await patient.send('/', cookie)).toMatchObject({ text: ADA });
     await duringOutage(cluster, async () => {
       expect(await impatient.send('/login')).toMatchObject({ status: 500 });
       for (const path of ['/', '/logout']) expect(await impatient.send(path, cookie)).toMatchObject({ status: 500 });
       expect(await impatient.evaluate("sessions.destroy('id')")).toEqual(UNAVAILABLE);
       await patient.expectExitAfterSigterm();
     });
-    await expect.poll(() => impatient.send('/', cookie)).toMatchObject({ text: 'ada' });
+    await expect.poll(() => impatient.send('/', cookie)).toMatchObject({ text: ADA });
     await impatient.expectExitAfterSigterm();
   },
 );
@@ -330,10 +317,10 @@ it('the recipes without a framework report an outage or fall back, and exit', as
   await impatient.expectExitAfterSigterm();
 });
 
-it.for(['Keyv', 'cache-manager', 'NestJS', 'cacheable', 'got'])(
+it.for(['Keyv', 'cache-manager', 'NestJS', 'cacheable', 'got', 'Fastify'])(
   'the recipe for %s compiles under strict TypeScript',
   async (heading, { skip }) => {
-    const { packages, code } = readRecipe(heading);
+    const { packages, code } = readRecipe(heading, heading === 'Fastify' ? SESSIONS_GUIDE : CACHING_GUIDE);
     const folder = await createProject(packages, skip);
     writeBlock(folder, 'recipe', code);
     expect(compileStrictly(folder)).toBe('');

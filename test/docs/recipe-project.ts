@@ -46,6 +46,8 @@ export function readRecipe(heading: string, guide = CACHING_GUIDE): { packages: 
   return { packages: /^npm install (.*)$/m.exec(section)?.[1]?.split(' ') ?? [], code: setup + code };
 }
 
+export const SESSIONS_SERVER = readRecipe('Express', readGuide('sessions')).code;
+
 export async function createProject(packages: readonly string[], skip: TestContext['skip']): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
@@ -132,7 +134,7 @@ export async function startApplication(folder: string, { code, shutdown }: Appli
     });
     process.send({});`,
   );
-  const started = startProcess(folder, 'main.js', {}, true);
+  const started = startProcess(folder, 'main.js', { PORT: '0', SESSION_SECRET: 'x'.repeat(32) }, true);
   const nextMessage = async (): Promise<Outcome> => {
     const [message] = await Promise.race([once(started.child, 'message'), started.exited.then(() => [])]);
     return message ?? expect.fail(`the application has exited: ${started.output()}`);
@@ -145,11 +147,12 @@ export async function startApplication(folder: string, { code, shutdown }: Appli
   return { ...started, evaluate };
 }
 
-/** Uses a new connection, because the server may be closing an idle one. */
-export async function send(port: unknown, path: string, cookie = '') {
-  // Fastify saves sessions only over HTTPS.
+/** Uses a new connection, because the server may be closing an idle one. With `form`, the request is a POST. */
+export async function send(port: unknown, path: string, cookie = '', form?: Record<string, string>) {
+  // A secure cookie is set only over HTTPS.
   const headers = { connection: 'close', cookie, 'x-forwarded-proto': 'https' };
-  const response = await fetch(`http://127.0.0.1:${port}${path}`, { headers, redirect: 'manual' });
+  const post = form && { method: 'POST', body: new URLSearchParams(form) };
+  const response = await fetch(`http://127.0.0.1:${port}${path}`, { headers, redirect: 'manual', ...post });
   return { status: response.status, text: await response.text(), cookie: response.headers.get('set-cookie') ?? '' };
 }
 

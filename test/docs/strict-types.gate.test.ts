@@ -4,6 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeFile } from './framework-project.ts';
 import { compileStrictly, writeBlock } from './strict-types.ts';
+import { blocksOf } from './trials/guide-code.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 const EXAMPLES = readdirSync(join(ROOT, 'examples')).filter((name) => name.endsWith('.js'));
@@ -19,7 +20,15 @@ const INSTALLED = [
 ];
 
 /** recipe-failures.long.test.ts installs these, and compiles their recipes with their real types. */
-const NOT_INSTALLED = ['@nestjs/cache-manager', 'cache-manager', 'cacheable', 'got'];
+const NOT_INSTALLED = [
+  '@fastify/cookie',
+  '@fastify/session',
+  'fastify',
+  '@nestjs/cache-manager',
+  'cache-manager',
+  'cacheable',
+  'got',
+];
 
 /** The functions of examples/recipes.js that the guides call without showing them. */
 const CALLED_RECIPES = [
@@ -39,6 +48,7 @@ const CALLED_RECIPES = [
   'runEveryPeriod',
   'runOnce',
   'saveUser',
+  'sessionKey',
   'transfer',
   'useQuota',
 ];
@@ -51,8 +61,6 @@ const DECLARATIONS = `
   declare const readFileSync: typeof import('node:fs').readFileSync;
   declare const sleep: typeof import('node:timers/promises').setTimeout;
   declare const keyv: import('keyv').Keyv;
-  declare const sessions: object, fastifyCookie: object, fastifySession: object;
-  declare const app: { register(plugin: object, options?: object): Promise<void> };
   declare function authenticate(request: import('express').Request): Promise<string | null>;
   declare function translate(body: unknown): Promise<string>;
   declare function buildInvoice(customer: unknown): object;
@@ -60,6 +68,11 @@ const DECLARATIONS = `
   declare function runExport(): Promise<void>;
   declare function onStale(error: unknown): void;
   declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
+
+/** The module that the sessions guide leaves to its reader. */
+const USERS = `
+  export declare function findUserId(name: string): Promise<string | null>;
+  export declare function checkPassword(id: string, password: string): Promise<boolean>;`;
 
 function createProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
@@ -75,6 +88,8 @@ it('the examples, and the JavaScript of the guides and the tutorial, compile und
   const folder = createProject();
   for (const name of EXAMPLES) cpSync(join(ROOT, 'examples', name), join(folder, 'checked', name));
   writeFile(folder, 'checked/credentials/options.mjs', "export default { nodes: ['db-1'] };");
+  writeFile(folder, 'checked/users.ts', USERS);
+  writeFile(folder, 'checked/session-data.d.ts', blocksOf('sessions', /^\/\/ session-data/).join(''));
   for (const page of PAGES) {
     const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
     for (const { 1: code = '', index } of text.matchAll(/^```js\b.*\n([\s\S]*?)^```$/gm))
