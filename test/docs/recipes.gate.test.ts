@@ -222,7 +222,10 @@ describe('the recipe', () => {
     const ids = await Promise.all(Array.from({ length: 30 }, () => recipes.createSession(store, 'busy')));
     const writer = newClient();
     const change = (id: string) =>
-      writer.updateJson<{ views?: number }>(recipes.sessionKey(id), (old) => old && { views: (old.views ?? 0) + 1 });
+      writer.updateJson<{ views?: number } | null>(
+        recipes.sessionKey(id),
+        (old) => old && { views: (old.views ?? 0) + 1 },
+      );
     let isChanging = true;
     await Promise.all(ids.map(change));
     const loops = ids.map(async (id) => {
