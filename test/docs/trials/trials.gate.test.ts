@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { BACKUPS } from './backups.ts';
 import { CACHING } from './caching.ts';
 import { GUIDES } from './guides.ts';
 import { LANGUAGES } from './languages.ts';
@@ -9,7 +10,7 @@ import { MONEY } from './money.ts';
 import { RECIPES } from './recipes.ts';
 import { ARRIVALS, newTrialContext, ROOT, slowAt, type Table } from './trial.ts';
 
-const TABLE: Table = { ...MONEY, ...RECIPES, ...GUIDES, ...CACHING, ...LANGUAGES };
+const TABLE: Table = { ...MONEY, ...RECIPES, ...GUIDES, ...CACHING, ...LANGUAGES, ...BACKUPS };
 
 const RECIPES_SOURCE = readFileSync(join(ROOT, 'examples/recipes.js'), 'utf8');
 
