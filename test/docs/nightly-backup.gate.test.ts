@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { blocksOf } from './trials/guide-code.ts';
@@ -52,7 +53,8 @@ it('deletes only the oldest day, even after missed nights and with two runs at o
   const results = await Promise.all([backUp('2030-06-01_030000'), backUp('2030-06-01_030001')]);
   expect(results.map(({ code }) => code)).toEqual([0, 0]);
   expect(backups()).toEqual([...kept, ...Array(3).fill(expect.stringMatching(/^nightly_2030-06-01_/))]);
-  const { stdout } = await cluster.command('export', '--backup', pathOf(DIRECTORY, backups().at(-1) ?? ''), '-');
+  const newest = pathOf(DIRECTORY, backups().at(-1) ?? '');
+  const { stdout } = await promisify(execFile)(process.execPath, [pathOf('bin/raftkv'), 'export', '--backup', newest]);
   expect(stdout).toContain('"paid"');
 });
 

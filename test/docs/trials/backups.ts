@@ -6,6 +6,7 @@ export const BACKUPS: Table = {
     repeats: 'nightly-backup.gate.test.ts runs it twice at once.',
     expires: 'It stores nothing in the cluster.',
     grows: 'nightly-backup.gate.test.ts runs it with more backups than it keeps.',
-    inputs: 'Its only input is a directory. nightly-backup.gate.test.ts passes a missing one, and one with an odd name.',
+    inputs:
+      'Its only input is a directory. nightly-backup.gate.test.ts passes a missing one, and one with an odd name.',
   },
 };
