@@ -58,7 +58,7 @@ export const KEYSPACE_RULES: OptionRules<KeyspaceOptions> = { prefix: TEXT_RULE 
 
 /** How much of an overlong key is kept, so that prefix listings still find it. The remainder holds the digest. */
 const TRUNCATED_KEY_BYTES_MAX = 200;
-/** Bounds the number of deletes that a filtered `clear` has in flight. */
+/** Bounds the number of deletes that `clear` has in flight. */
 const DELETE_BATCH_KEYS = 1_000;
 /** Bounds the number of values that it holds in memory to decide on overlong names. */
 const READ_BATCH_KEYS = 100;
@@ -72,7 +72,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
   const { fullPrefix, keyOf, keyPrefixOf, encode, decode, nameInKey } = createKeyCodec(client, prefix, section);
 
   async function* keysAndNames(namePrefix: string) {
-    for await (const key of listKeys(client, keyPrefixOf(namePrefix).head)) {
+    for await (const key of listKeys(client, keyPrefixOf(namePrefix))) {
       const name = nameInKey(key) ?? (await client.getItem(key).then((item) => item && decode(key, item)[0]));
       if (name?.startsWith(namePrefix)) yield { key, name };
     }
@@ -95,7 +95,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
   }
 
   async function* entries(namePrefix: string, filter?: ItemFilter) {
-    for await (const [key, stored] of listEntries(client, keyPrefixOf(namePrefix).head)) {
+    for await (const [key, stored] of listEntries(client, keyPrefixOf(namePrefix))) {
       const [name, item] = decode(key, stored);
       if (name.startsWith(namePrefix) && (filter?.(name, item) ?? true)) yield { key, name, item };
     }
@@ -138,9 +138,8 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       return names;
     },
     async clear(namePrefix, filter) {
-      const { head, isTruncated } = keyPrefixOf(namePrefix);
-      // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
-      if (filter === undefined && !isTruncated && !head.endsWith('*')) return void (await client.deleteAll(head));
+      // `deleteAll` would leave the items that are being changed, such as the sessions and counters of active users.
+      const head = keyPrefixOf(namePrefix);
       const isSelected: ItemFilter = (name, item) => name.startsWith(namePrefix) && (filter?.(name, item) ?? true);
       await runMultiStep(async (track) => {
         const batch: string[] = [];
@@ -150,7 +149,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       });
     },
     async follow(onChange, signal) {
-      const subscribe = () => client.follow(keyPrefixOf('').head, { signal });
+      const subscribe = () => client.follow(keyPrefixOf(''), { signal });
       // A removal reports only the key, which does not contain an overlong name.
       const names = new Map<string, string>();
       let hasSnapshot = false;
@@ -215,11 +214,7 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
     keyOf,
     nameInKey,
     /** The key prefix shared by all names that start with `namePrefix`. If truncated, it also matches other names. */
-    keyPrefixOf(namePrefix: string) {
-      const escaped = escapeName(namePrefix);
-      const head = headOf(escaped);
-      return { head, isTruncated: head !== escaped };
-    },
+    keyPrefixOf: (namePrefix: string) => headOf(escapeName(namePrefix)),
     encode(name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> {
       const key = keyOf(name);
       if (!DIGEST_SUFFIX.test(key)) return [key, value, options];

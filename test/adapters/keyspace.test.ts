@@ -48,6 +48,23 @@ it.each([0, 60])(
   },
 );
 
+it('clears items that others keep changing', async () => {
+  const { plain } = await newClients('other:');
+  const items = openKeyspace(plain, 'busy:');
+  const names = Array.from({ length: 30 }, (_, index) => `${index}`);
+  await Promise.all(names.map((name) => items.set(name, '', {})));
+  let isCleared = false;
+  const keepChanging = async (name: string) => {
+    while (!isCleared) await plain.update(items.keyOf(name), (value) => (value === null ? null : `${value}x`));
+  };
+  const writers = Promise.all(names.map(keepChanging));
+  await items.clear('').finally(() => {
+    isCleared = true;
+  });
+  await writers;
+  expect(await entriesOf(items)).toEqual({});
+});
+
 it('lists and clears items across several pages', { tags: 'long' }, async () => {
   const items = openKeyspace(await newLibraryClient(), 'many:');
   const names = Array.from({ length: 1100 }, (_, i) => `${i}`);
