@@ -92,7 +92,7 @@ push() {
 stop() {
   fail "$1.
 --restart needs a ready cluster. If a service is down, fix the cause, and run: ./push.sh ${package:+--package TARBALL }--start $2
-If you changed an adminPort, see \"Change the cluster\" in docs/guides/production.md."
+If you changed an adminPort, see \"Change an admin port\" in docs/guides/production.md."
 }
 
 wait_for_cluster() { raftkv status --wait >/dev/null || stop "stopped $1, because the cluster is not ready" HOST; }

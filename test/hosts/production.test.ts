@@ -162,7 +162,7 @@ describe('an operator who follows the guides', () => {
     await operate(
       '(umask 077; grep ^app: users.txt > ../app.txt); RAFTKV_AUTH_FILE=../app.txt raftkv cli set app:prices:tea 0',
     );
-    await operate(`${blocksOf('production', 'Change the cluster')[1]} --apply`);
+    await operate(`${blocksOf('production', 'Undo mistaken writes')[0]} --apply`);
     expect(await readWith('credentials', 'app:prices:tea')).toMatch(/^(null|undefined)\n$/);
   });
 

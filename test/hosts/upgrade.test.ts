@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { readVersion } from '../../src/base/package.ts';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
 import {
+  blocksOf,
   connectApplication,
   download,
   follow,
@@ -28,8 +29,7 @@ async function expectChangeTo(version: string, change: () => Promise<unknown>): 
   await untilArchived(`change-${++changes}`);
 }
 
-const push = (tarball: string) =>
-  operate(`sudo sh -c 'umask 022 && npm install --global ${tarball}'; ./push.sh --package ${tarball} --restart`);
+const [preparation, upgrade = 'false'] = blocksOf('upgrading', 'Upgrading');
 
 describe('an operator of the previous release', () => {
   useHosts(['laptop', 'app-1', 'backup-1', 'db-1', 'db-2', 'db-3']);
@@ -43,13 +43,20 @@ describe('an operator of the previous release', () => {
   });
 
   it('upgrades with push.sh', async () => {
+    await operate(preparation);
     await download('current', `shop/${TARBALL}`);
-    await expectChangeTo(readVersion(), () => push(`./${TARBALL}`));
+    await expectChangeTo(readVersion(), () => operate(upgrade));
   });
 
-  it('rolls back with push.sh', () => expectChangeTo(previousVersion, () => push(`../${TARBALL}`)));
+  it('rolls back with push.sh', async () => {
+    await download('previous', `shop/${TARBALL}`);
+    await expectChangeTo(previousVersion, () => operate(upgrade));
+  });
 
-  it("upgrades with the guide's script", () => expectChangeTo(readVersion(), () => follow('upgrading', 'Upgrading')));
+  it("upgrades with the guide's script", async () => {
+    await download('current', `shop/${TARBALL}`);
+    await expectChangeTo(readVersion(), () => follow('upgrading', 'Upgrade without push.sh'));
+  });
 
   it('finishes the upgrade', async () => {
     await operate('raftkv upgrade finish');
