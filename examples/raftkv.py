@@ -289,6 +289,7 @@ class Store:
         """Adds to a counter and returns the new number. A missing counter counts as 0, and a decrease stops at 0.
 
         `ttl` applies to a new counter. Without it, a decrease does not create the counter, but adding 0 does.
+        Python has no -0, so to subtract 0 without creating the counter, commit a `sumdown` by 0.
 
         If a decrease would cross `min`, or an increase `max`, it changes nothing, and raises NOT_COMMITTED with the
         reason 'outOfBounds'. With either bound, the result is negative if the counter is in debt.

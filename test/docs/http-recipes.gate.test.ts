@@ -1,6 +1,5 @@
 /** Runs the HTTP recipes of docs/guides/other-languages.md against real nodes. */
 import { execFile, spawnSync } from 'node:child_process';
-import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
@@ -8,13 +7,13 @@ import { text as readText } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { closedPort } from '../support/closed-port.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import { hasPython, runPython } from '../support/python.ts';
 
-function testedBlocks(page: string): string[] {
-  const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8');
-  return Array.from(text.matchAll(/^```sh tested\n([\s\S]*?)^```$/gm), ([, code = '']) => code);
-}
-
-const [curlLoop = '', purchase = '', claimScript = ''] = testedBlocks('guides/other-languages.md');
+const guide = readFileSync(new URL('../../docs/guides/other-languages.md', import.meta.url), 'utf8');
+const [pythonSale = '', sellScript = '', , curlLoop = '', claimScript = ''] = Array.from(
+  guide.matchAll(/^```(?:sh|python) tested\n([\s\S]*?)^```$/gm),
+  ([, code = '']) => code,
+);
 const hasCurl = spawnSync('curl', ['--version']).error === undefined;
 if (!hasCurl) console.warn('skipped: no curl on this machine');
 
@@ -32,9 +31,9 @@ afterAll(() => cluster?.stop());
 const adapt = (code: string, ports: readonly number[]): string =>
   code.replace(/1521([123])\b/g, (_, id: string) => `${ports[Number(id) - 1]}`).replace(/-m 3\b/g, '-m 60');
 
-/** Runs a script without its pauses, and provides `uuidgen`, which not every machine has. */
+/** Runs a script without its pauses. */
 function run(script: string, ports: readonly number[], ...words: string[]) {
-  const code = `sleep() { :; }\nuuidgen() { echo ${randomUUID()}; }\n${adapt(script, ports)}`;
+  const code = `sleep() { :; }\n${adapt(script, ports)}`;
   const env = { ...process.env, no_proxy: '*' };
   return new Promise<{ status: number; stdout: string; stderr: string }>((resolve) => {
     execFile('sh', ['-c', code, 'script', ...words], { env }, (error, stdout, stderr) =>
@@ -94,20 +93,55 @@ describe.skipIf(!hasCurl)('the retry loop in curl', () => {
   });
 });
 
-/** Returns the number of seats left, or the reason for the refusal. */
-async function buy(order: number): Promise<string> {
-  const { results, reason } = JSON.parse((await run(purchase.replace('1042', `${order}`), httpPorts)).stdout);
-  return results?.at(-1) ?? reason;
+async function sellInPython(order: number, ports: readonly number[]): Promise<string> {
+  const program = adapt(pythonSale, ports).replace('1042', `${order}`);
+  return (await runPython(`import raftkv\nraftkv.NODE_TIMEOUT_SECONDS = 60\n${program}`, cluster.folder)).stdout.trim();
 }
 
-it.skipIf(!hasCurl)('the purchase in curl sells exactly the seats that are left', async () => {
-  await fetch(`http://127.0.0.1:${httpPorts[0]}/items/seats`, { method: 'PUT', body: '2' });
-  expect((await Promise.all([1, 2, 3].map(buy))).sort()).toEqual(['0', '1', 'outOfBounds']);
-});
+async function sellInCurl(order: number, ports: readonly number[]): Promise<string> {
+  return (await run(sellScript, ports, `${order}`)).stdout.trim();
+}
 
-it.skipIf(!hasCurl).each([1, 2])('the purchase in curl takes one of %i seats for a repeated order', async (seats) => {
-  await fetch(`http://127.0.0.1:${httpPorts[0]}/items/seats`, { method: 'PUT', body: `${seats}` });
-  expect([await buy(10 + seats), await buy(10 + seats)]).toEqual([`${seats - 1}`, 'notStored']);
+const soldUrl = () => `http://127.0.0.1:${httpPorts[0]}/items/seats:sold`;
+const setSold = (count: number) => fetch(soldUrl(), { method: 'PUT', body: `${count}` });
+const sold = async () => Number(await (await fetch(soldUrl())).text());
+
+let lastOrder = 0;
+
+for (const { language, sell, isAvailable } of [
+  { language: 'Python', sell: sellInPython, isAvailable: hasPython },
+  { language: 'curl', sell: sellInCurl, isAvailable: hasCurl },
+])
+  describe.skipIf(!isAvailable)(`the sale in ${language}`, () => {
+    it('sells exactly the seats that are left', async () => {
+      await setSold(98);
+      const results = await Promise.all([1, 2, 3].map(() => sell(++lastOrder, httpPorts)));
+      expect({ results: results.sort(), sold: await sold() }).toEqual({
+        results: ['sold', 'sold', 'sold out'],
+        sold: 100,
+      });
+    });
+
+    it.each([1, 2])('takes one of %i seats for a repeated order', async (seats) => {
+      await setSold(100 - seats);
+      const order = ++lastOrder;
+      expect([await sell(order, httpPorts), await sell(order, httpPorts)]).toEqual(['sold', 'sold']);
+      expect(await sold()).toBe(101 - seats);
+    });
+
+    it('takes one seat through lost responses and a node that is down', async () => {
+      await setSold(0);
+      expect(await sell(++lastOrder, [await startLossyProxy(), closedPort(), ...httpPorts.slice(2)])).toBe('sold');
+      expect(await sold()).toBe(1);
+    });
+  });
+
+it.skipIf(!hasCurl)('the sale in curl reports an unknown outcome, which another run settles', async () => {
+  await setSold(0);
+  const order = ++lastOrder;
+  const failed = await run(sellScript, [await startLossyProxy(), closedPort(), closedPort(1)], `${order}`);
+  expect(failed).toMatchObject({ status: 2, stdout: '' });
+  expect({ result: await sellInCurl(order, httpPorts), sold: await sold() }).toEqual({ result: 'sold', sold: 1 });
 });
 
 describe.skipIf(!hasCurl)('the script that claims a job', () => {

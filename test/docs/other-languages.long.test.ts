@@ -12,9 +12,11 @@ import { PASSWORD, USER } from '../support/secure-cluster.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 const guide = readFileSync(join(root, 'docs/guides/other-languages.md'), 'utf8');
-const [plainConnection = '', secureConnection = '', ...examples] = [
-  ...guide.matchAll(/^```python played\n([\s\S]*?)^```$/gm),
-].map(([, code = '']) => code);
+/** The start of the first program, all of which http-recipes.gate.test.ts runs. */
+const [plainConnection = ''] = /^from raftkv [\s\S]*?^store = .*\n/m.exec(guide) ?? [];
+const played = [...guide.matchAll(/^```python played\n([\s\S]*?)^```$/gm)].map(([, code = '']) => code);
+const secureConnection = played.find((code) => code.includes('tls=tls')) ?? '';
+const examples = played.filter((code) => code !== secureConnection);
 const client = readFileSync(join(root, 'examples/raftkv.py'), 'utf8');
 const [, docstringExamples = ''] = /^class Store:\n.*\n([\s\S]*?)^ {4}"""$/m.exec(client) ?? [];
 

@@ -11,7 +11,7 @@ import { platformHas } from '../support/platform.ts';
 import { hasPython, runPython } from '../support/python.ts';
 
 const guide = readFileSync(new URL('../../docs/guides/other-languages.md', import.meta.url), 'utf8');
-const [, guideProgram = ''] = /^```python tested\n([\s\S]*?)^```$/m.exec(guide) ?? [];
+const [, guideProgram = ''] = /^```python tested\n([^`]*from_credentials[^`]*)^```$/m.exec(guide) ?? [];
 
 const HELPERS = `
 import queue, raftkv

@@ -1,9 +1,10 @@
-/** The Python client, with the `buy` function of its docstring, and the script `claim.sh`. */
+/** The Python client, with the `buy` function of its docstring, and the scripts `sell.sh` and `claim.sh`. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { hasPython } from '../../support/python.ts';
+import { blocksOf } from './guide-code.ts';
 import { LARGE_ID, ROOT, type Table, type TrialContext, USER_TEXT } from './trial.ts';
 
 const read = (file: string) => readFileSync(join(ROOT, file), 'utf8');
@@ -28,13 +29,16 @@ async function python({ run, port }: TrialContext, code: string, ...args: string
   return JSON.parse(stdout);
 }
 
-const [claimScript = ''] = /^# claim\.sh[\s\S]*?(?=^```$)/m.exec(read('docs/guides/other-languages.md')) ?? [];
-
-/** Returns the exit code. */
-async function claim({ run, port }: TrialContext, job: string, id: string): Promise<number> {
-  const script = claimScript.replace(/1521[123]\b/g, `${port}`).replace(/-m 3\b/, '-m 120');
-  return (await run('sh', ['-c', script, 'claim.sh', job, id])).code;
+/** Runs a script of the guide, and returns its exit code. */
+async function runScript({ run, port }: TrialContext, name: string, ...args: string[]): Promise<number> {
+  const [shown = ''] = blocksOf('other-languages', new RegExp(`^# ${name}`, 'm'));
+  const script = shown.replace(/1521[123]\b/g, `${port}`).replace(/-m 3\b/g, '-m 120');
+  return (await run('sh', ['-c', script, name, ...args])).code;
 }
+
+const sell = (context: TrialContext, order: string) => runScript(context, 'sell.sh', order);
+const claim = (context: TrialContext, job: string, id: string) => runScript(context, 'claim.sh', job, id);
+const lacksCurl = spawnSync('curl', ['--version']).error !== undefined && 'curl';
 
 export const LANGUAGES: Table = {
   'examples/raftkv.py': {
@@ -104,8 +108,29 @@ result = {
     },
   },
 
+  'docs/guides/other-languages.md sell.sh': {
+    lacks: lacksCurl,
+    async repeats(context) {
+      expect(await context.repeat(() => sell(context, '1042'))).toEqual([0, 0]);
+      expect(await context.store.get('seats:sold')).toBe('1');
+    },
+    async expires(context) {
+      expect(await sell(context, '1042')).toBe(0);
+      // The cluster forgets the request ID, but the marker stays.
+      context.pass(1500);
+      expect(await sell(context, '1042')).toBe(0);
+      expect(await context.store.get('seats:sold')).toBe('1');
+    },
+    grows: 'It writes two small items in one request, and at most 100 markers.',
+    async inputs(context) {
+      for (const order of ['', '1"', '-1', USER_TEXT]) expect(await sell(context, order), order).toBe(2);
+      for (const order of [LARGE_ID, LARGE_ID + 1n]) expect(await sell(context, `${order}`)).toBe(0);
+      expect(await context.store.get('seats:sold')).toBe('2');
+    },
+  },
+
   'docs/guides/other-languages.md claim.sh': {
-    lacks: spawnSync('curl', ['--version']).error !== undefined && 'curl',
+    lacks: lacksCurl,
     async repeats(context) {
       let workerCount = 0;
       expect((await context.repeat(() => claim(context, 'a', `worker-${workerCount++}`))).sort()).toEqual([0, 1]);
