@@ -41,6 +41,14 @@ it.each([
   expect({ code, output }).toEqual({ code: exitCode, output: expect.stringContaining('started') });
 });
 
+it('keeps the lock and the marker of a cron job under KEY_PREFIX', async () => {
+  machine.write('date', '#!/bin/sh\necho prefixed');
+  machine.write('report.sh', '#!/bin/sh\necho "$RAFTKV_LOCK_KEY"');
+  expect(await machine.run('KEY_PREFIX=app: ./cron.sh')).toEqual([0, 'app:lock:report\n']);
+  const [markerStatus] = await machine.run('raftkv cli get app:done:report:prefixed');
+  expect(markerStatus).toBe(0);
+});
+
 it('runs each night once if the job ends after midnight', async () => {
   machine.write('date', '#!/bin/sh\ncat today');
   machine.write('report.sh', '#!/bin/sh\ncat today >>runs\necho started\nread line');
