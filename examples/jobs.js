@@ -38,8 +38,10 @@ const LABEL = `${hostname()} pid ${process.pid}`;
 const PARTITIONS = 8;
 /** How long a worker waits after a request to the cluster has failed. */
 const ERROR_PAUSE_MS = 1000;
-/** Keeps the doubling retry delay useful, and a job's timer within the range of `setTimeout`. */
-const WAIT_MS_MAX = 3600 * 1000;
+/** Keeps the doubling retry delay useful. */
+const RETRY_DELAY_MS_MAX = 3600 * 1000;
+/** A timer does not notice when the clock jumps, as after a suspend, so it can make a job this late. */
+const TIMER_MS_MAX = 60_000;
 /** About 3,000 years. A job's due time must fit in 15 digits. */
 const DELAY_MS_MAX = 1e14;
 
@@ -261,7 +263,7 @@ async function runDueJobs(worker, transact, prefix, signal) {
     const item = mirror.items.get(key);
     if (item !== undefined && !running.has(key)) {
       const waitMs = waitMsOf(worker, decode(item.value));
-      if (waitMs > 0) delayed.set(key, setTimeout(schedule, Math.min(waitMs, WAIT_MS_MAX), key));
+      if (waitMs > 0) delayed.set(key, setTimeout(schedule, Math.min(waitMs, TIMER_MS_MAX), key));
       else due.add(key);
     }
     while (due.size > 0 && running.size < worker.jobsPerPartition && !stopped.aborted) {
@@ -317,7 +319,7 @@ function recordAttempt(worker, transact, key) {
       return null;
     }
     // The jitter separates a job that crashes its worker from the jobs that happened to run beside it.
-    const delayMs = Math.min(worker.retryDelayMs * 2 ** job.attempts, WAIT_MS_MAX) * (1 + Math.random());
+    const delayMs = Math.min(worker.retryDelayMs * 2 ** job.attempts, RETRY_DELAY_MS_MAX) * (1 + Math.random());
     const attempted = { ...job, attempts: job.attempts + 1, dueMs: Date.now() + delayMs };
     transaction.set(key, encode(attempted));
     return attempted;
