@@ -72,7 +72,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
   const { fullPrefix, keyOf, keyPrefixOf, encode, decode, nameInKey } = createKeyCodec(client, prefix, section);
 
   async function* keysAndNames(namePrefix: string) {
-    for await (const key of listKeys(client, keyPrefixOf(namePrefix))) {
+    for await (const key of listKeys(client, keyPrefixOf(namePrefix).head)) {
       const name = nameInKey(key) ?? (await client.getItem(key).then((item) => item && decode(key, item)[0]));
       if (name?.startsWith(namePrefix)) yield { key, name };
     }
@@ -95,7 +95,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
   }
 
   async function* entries(namePrefix: string, filter?: ItemFilter) {
-    for await (const [key, stored] of listEntries(client, keyPrefixOf(namePrefix))) {
+    for await (const [key, stored] of listEntries(client, keyPrefixOf(namePrefix).head)) {
       const [name, item] = decode(key, stored);
       if (name.startsWith(namePrefix) && (filter?.(name, item) ?? true)) yield { key, name, item };
     }
@@ -138,10 +138,13 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       return names;
     },
     async clear(namePrefix, filter) {
-      // `deleteAll` would leave the items that are being changed, such as the sessions and counters of active users.
-      const head = keyPrefixOf(namePrefix);
+      const { head, isTruncated } = keyPrefixOf(namePrefix);
+      // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
+      const selectsAll = filter === undefined && !isTruncated && !head.endsWith('*');
       const isSelected: ItemFilter = (name, item) => name.startsWith(namePrefix) && (filter?.(name, item) ?? true);
       await runMultiStep(async (track) => {
+        // This reads no value. But it leaves the items that are being changed, such as the sessions of active users.
+        if (selectsAll) await track(client.deleteAll(head).then((count) => count > 0));
         const batch: string[] = [];
         const flush = () => Promise.all(batch.splice(0).map((key) => track(client.delete(key))));
         for await (const key of selectKeys(head, isSelected)) if (batch.push(key) === DELETE_BATCH_KEYS) await flush();
@@ -149,7 +152,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       });
     },
     async follow(onChange, signal) {
-      const subscribe = () => client.follow(keyPrefixOf(''), { signal });
+      const subscribe = () => client.follow(keyPrefixOf('').head, { signal });
       // A removal reports only the key, which does not contain an overlong name.
       const names = new Map<string, string>();
       let hasSnapshot = false;
@@ -214,7 +217,11 @@ function createKeyCodec(client: Client, prefix: string, section: string) {
     keyOf,
     nameInKey,
     /** The key prefix shared by all names that start with `namePrefix`. If truncated, it also matches other names. */
-    keyPrefixOf: (namePrefix: string) => headOf(escapeName(namePrefix)),
+    keyPrefixOf(namePrefix: string) {
+      const escaped = escapeName(namePrefix);
+      const head = headOf(escaped);
+      return { head, isTruncated: head !== escaped };
+    },
     encode(name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> {
       const key = keyOf(name);
       if (!DIGEST_SUFFIX.test(key)) return [key, value, options];

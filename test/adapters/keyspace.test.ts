@@ -65,6 +65,15 @@ it('clears items that others keep changing', async () => {
   expect(await entriesOf(items)).toEqual({});
 });
 
+it('clears items with overlong names without reading them', async () => {
+  const { plain } = await newClients('other:');
+  const getItem = vi.fn(plain.getItem);
+  const items = openKeyspace({ ...plain, getItem }, 'long:');
+  await items.set('x'.repeat(300), 'value', {});
+  await items.clear('');
+  expect({ left: await entriesOf(items), reads: getItem.mock.calls }).toEqual({ left: {}, reads: [] });
+});
+
 it('lists and clears items across several pages', { tags: 'long' }, async () => {
   const items = openKeyspace(await newLibraryClient(), 'many:');
   const names = Array.from({ length: 1100 }, (_, i) => `${i}`);
