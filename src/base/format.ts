@@ -2,7 +2,7 @@
 
 /** Avoids `Intl.NumberFormat`, which would first load about 4 MiB of locale data, at the start of every command. */
 function numberText(value: number, decimalsMax: number): string {
-  const rounded = `${Number(value.toFixed(decimalsMax))}`;
+  const rounded = `${Math.round(value * 10 ** decimalsMax) / 10 ** decimalsMax}`;
   return rounded.replace(/\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ','));
 }
 

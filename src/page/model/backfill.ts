@@ -130,7 +130,8 @@ function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode
 
 /** Chooses the point to take the store size from: that of a ready node, and preferably the leader's. */
 function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
-  const current = points.filter(({ ready }) => ready);
+  // During an upgrade, the nodes of the last release do not report `ready`.
+  const current = points.filter(({ ready }) => ready !== false);
   return current.find(({ lagEntries }) => lagEntries !== null) ?? current[0];
 }
 

@@ -189,13 +189,13 @@ function buildPoint(
   return hideMinorityRequests(point, view.voters);
 }
 
-/** Leaves a gap in the request charts if most voters did not report, because the few others may have been idle. */
+/** Leaves a gap in the request rates if most voters did not report, because the few others may have been idle. */
 export function hideMinorityRequests<Point extends Omit<HistoryPoint, 'away'>>(
   point: Point,
   voters: ClusterView['voters'],
 ): Point {
   if (includesMajority(point.reporters, voters)) return point;
-  return { ...point, readsPerSecond: null, writesPerSecond: null, readMs: NO_QUANTILES, writeMs: NO_QUANTILES };
+  return { ...point, readsPerSecond: null, writesPerSecond: null };
 }
 
 /** Returns the latency histogram of the requests that a node served between two samples. */

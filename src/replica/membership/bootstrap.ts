@@ -199,9 +199,7 @@ export class Bootstrap {
       .filter(({ id }) => id !== self && !clusterIds.has(id))
       .map(({ id }) => ({ id, ...this.#context.transport.problemOf(id) }));
     const absent = missing.length === 0 ? '' : `; ${describeMissingPeers(missing)}`;
-    const incomplete = `a new cluster is bootstrapped once all its initial members are connected${absent}`;
-    // A new node accepts every node in its file, so a connection to one says less than the refusal of a member.
-    if (missing.some(isRefusedAsUnknown)) return causeOf('unknownToPeers', incomplete);
+    const isRefused = missing.some(isRefusedAsUnknown);
     const members = [...clusterIds]
       .filter(
         ([id, cluster]) => cluster !== NO_CLUSTER || (lifecycles.get(id) ?? eligibility).lifecycle !== 'uninitialized',
@@ -209,11 +207,14 @@ export class Bootstrap {
       .map(([id]) => id);
     if (members.length > 0) {
       const belong = `${nodesText(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster`;
+      // A new node accepts every node in its file, so a connection to one says less than the refusal of a member.
+      if (isRefused) return causeOf('unknownToPeers', `${belong}: node ${self} waits for its leader${absent}`);
       return causeOf('awaitingLeader', `${belong}: this node waits for its leader${absent}`);
     }
     if (missing.length === 0)
       return causeOf('bootstrapping', 'the initial members of this new cluster are about to bootstrap it');
-    return causeOf('bootstrapping', incomplete);
+    const code = isRefused ? 'unknownToPeers' : 'bootstrapping';
+    return causeOf(code, `a new cluster is bootstrapped once all its initial members are connected${absent}`);
   }
 
   #isInCluster(): boolean {
