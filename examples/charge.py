@@ -12,7 +12,7 @@ def charge(store, account, amount, *, id, ttl, prefix=''):
     """Takes `amount` from the counter `account`, once for each `id` within `ttl` seconds.
 
     Returns the balance, or None if it is too low. After any error, call it again with the same `id`.
-    A repeated `id` is free, so if a customer chooses it, append the request's contents.
+    A repeated `id` is free, so never let a customer choose it.
     `prefix` is the `keyPrefix` of the Node.js clients.
     """
     # An empty or missing id would make every later charge look like a repetition.

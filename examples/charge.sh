@@ -2,7 +2,7 @@
 # charge.sh ACCOUNT AMOUNT ID TTL: takes AMOUNT from the counter ACCOUNT, once for each ID within TTL seconds.
 #
 # Prints the balance, or exits with 1 if it is too low. After any other failure, run it again with the same ID.
-# A repeated ID is free, so if a customer chooses it, append the request's contents.
+# A repeated ID is free, so never let a customer choose it.
 # KEY_PREFIX is the `keyPrefix` of the Node.js clients. `charge` in recipes.js and charge.py use the same keys.
 usage() {
   echo "usage: charge.sh ACCOUNT AMOUNT ID TTL: $1" >&2

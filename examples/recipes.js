@@ -205,8 +205,7 @@ export async function transfer(store, from, to, amount) {
 
 /**
  * Takes `amount` from the counter `account`, once for each `id` within `ttlSeconds`. Returns the balance, or null if it
- * is too low. A repeated `id` is free, so if a customer chooses it, append the request's contents. charge.py and
- * charge.sh use the same keys.
+ * is too low. A repeated `id` is free, so never let a customer choose it. charge.py and charge.sh use the same keys.
  * @param {RaftkvClient} store
  * @param {string} account
  * @param {number | bigint} amount
@@ -369,6 +368,7 @@ export function guardItems(mirror) {
 export async function followConfig(store, key, onChange, signal) {
   const mirror = await store.followJson(key, { exact: true, signal });
   for await (const changes of mirror) onChange(changes.get(key) ?? null);
+  // The caller would otherwise keep the old value forever.
   if (mirror.status === 'denied') throw mirror.lastError;
 }
 
