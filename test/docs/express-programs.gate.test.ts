@@ -23,7 +23,7 @@ showLogOfFailure(() => cluster);
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   writeFile(folder, 'package.json', '{ "type": "module" }');
-  writeFile(folder, 'users.js', USERS);
+  writeFile(folder, 'users.mjs', USERS);
   mkdirSync(join(folder, 'node_modules'));
   symlinkSync(ROOT, join(folder, 'node_modules/raftkv'));
   for (const name of ['express', 'express-rate-limit', 'express-session'])

@@ -245,7 +245,7 @@ const SESSION_SERVERS = [
   {
     name: 'Express',
     // These routes change a session without replacing it. express-programs.gate.test.ts runs the guide's own.
-    code: `${SESSIONS_SERVER.replace(/^import .*users\.js';$/m, '')}
+    code: `${SESSIONS_SERVER.replace(/^import .*users\.mjs';$/m, '')}
       app.get('/login', (req, res, next) => {
         Object.assign(req.session, { user: req.query.large ? ${TOO_LARGE} : 'ada', logouts: null });
         ${findIn(SESSIONS_SERVER, /(req\.session\.save.*)/)}

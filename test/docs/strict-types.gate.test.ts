@@ -62,7 +62,7 @@ const DECLARATIONS = `
   declare const sleep: typeof import('node:timers/promises').setTimeout;
   declare const keyv: import('keyv').Keyv;
   declare function authenticate(request: import('express').Request): Promise<string | null>;
-  declare function translate(body: unknown): Promise<string>;
+  declare function translate(text: string, language: string): Promise<string>;
   declare function buildInvoice(customer: unknown): object;
   declare function buildReport(date: Date, stock: string | null): Promise<string>;
   declare function runExport(): Promise<void>;
@@ -88,7 +88,7 @@ it('the examples, and the JavaScript of the guides and the tutorial, compile und
   const folder = createProject();
   for (const name of EXAMPLES) cpSync(join(ROOT, 'examples', name), join(folder, 'checked', name));
   writeFile(folder, 'checked/credentials/options.mjs', "export default { nodes: ['db-1'] };");
-  writeFile(folder, 'checked/users.ts', USERS);
+  writeFile(folder, 'checked/users.mts', USERS);
   writeFile(folder, 'checked/session-data.d.ts', blocksOf('sessions', /^\/\/ session-data/).join(''));
   for (const page of PAGES) {
     const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
