@@ -44,7 +44,7 @@ it('the example of an embedded node starts it, closes it and exits', async () =>
   });
   const program = example
     .replace(/\b1([123])211\b/g, (_, kind: string) => `${block.ports[Number(kind) - 1]}`)
-    .replace("'./data'", JSON.stringify(dataDir));
+    .replace("'./embedded-data'", JSON.stringify(dataDir));
   const { stderr } = await run(process.execPath, ['--input-type=module', '--eval', program], { cwd: root });
   expect(stderr).toBe('');
   expect(readdirSync(dataDir)).toEqual(['node-1']);
