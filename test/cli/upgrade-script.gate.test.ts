@@ -24,7 +24,7 @@ describe.runIf(platformHas('file modes'))("the upgrade guide's script", () => {
       const stub = `#!/bin/sh\ncase "${name} $*" in "${failing}"*) exit 7 ;; ssh*) printf '%s ' "$1" ;; esac\n`;
       writeFileSync(join(folder, name), stub, { mode: 0o700 });
     }
-    const input = `${markedBlocks('production', 'upgrading', 'Upgrading').join('\n')}\nprintf status=$?\n`;
+    const input = `${markedBlocks('production', 'upgrading', 'Upgrade without push.sh').join('\n')}\nprintf status=$?\n`;
     expect(spawnSync('/bin/sh', { input, cwd: folder, env: { PATH: folder }, encoding: 'utf8' }).stdout).toBe(output);
   });
 });

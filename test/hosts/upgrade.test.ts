@@ -44,12 +44,17 @@ describe('an operator of the previous release', () => {
 
   it('upgrades with push.sh', async () => {
     await operate(preparation);
-    await download('current', `shop/${TARBALL}`);
+    await download('current');
     await expectChangeTo(readVersion(), () => operate(upgrade));
   });
 
+  it('neither finishes the upgrade nor replaces the backup by repeating the first step', async () => {
+    await expect(operate(preparation)).rejects.toThrow('FILE_EXISTS');
+    expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: 11 } }));
+  });
+
   it('rolls back with push.sh', async () => {
-    await download('previous', `shop/${TARBALL}`);
+    await download('previous');
     await expectChangeTo(previousVersion, () => operate(upgrade));
   });
 
