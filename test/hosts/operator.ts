@@ -58,7 +58,14 @@ export const blocksOf = (page: string, heading: string) => markedBlocks('product
 /** The trap stops background jobs, which would otherwise keep a failed script's output open. */
 export const operate = (script = 'false') =>
   hosts.run('laptop', `trap 'jobs -rp | xargs -r kill' EXIT; cd shop\n${script}`);
-export const follow = (page: string, heading: string) => operate(blocksOf(page, heading).join('\n'));
+
+/** Each block has its own shell, because `set -e` would miss a failure inside an earlier block's `&&` chain. */
+export async function follow(page: string, heading: string): Promise<string> {
+  let output = '';
+  for (const block of blocksOf(page, heading)) output += await operate(block);
+  return output;
+}
+
 export const status = async () => JSON.parse(await operate('raftkv status --wait --strict --json 2>/dev/null'));
 
 export async function download(release: 'previous' | 'current', path = TARBALL): Promise<void> {
