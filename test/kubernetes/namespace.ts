@@ -59,9 +59,9 @@ export class Namespace {
     }
   }
 
-  /** Runs one block of a section of the guide. */
+  /** Runs one block of a section of the guide, as an operator without an overlay. */
   follow(heading: string, index = 0): Promise<string> {
-    return this.run(blocksOf(heading)[index]);
+    return this.run(`MANIFESTS=deploy/kubernetes/base\n${blocksOf(heading)[index] ?? 'false'}`);
   }
 
   /** Copies a release's manifests. Their requests are lowered so that all pods fit on the machine; the limits stay. */

@@ -50,10 +50,10 @@ describe('with TLS and passwords, an operator', () => {
   });
 
   it('restores a backup from the archive', async () => {
-    const [save, restore] = blocksOf('Restore on Kubernetes');
+    const [save, restore = 'false'] = blocksOf('Restore on Kubernetes');
     await cluster.run(save);
     await cluster.setMarker('later');
-    await cluster.run(restore?.replace('deploy/kubernetes/base', ARCHIVER));
+    await cluster.run(`MANIFESTS=${ARCHIVER}\n${restore}`);
     await cluster.run('kubectl rollout status statefulset/raftkv');
     expect(await cluster.raftkv('cli get marker')).toBe('archived');
     await cluster.raftkv('status --wait');
