@@ -12,6 +12,9 @@ const UNLIMITED_WIDTH = 10_000;
 /** An option that this many commands share is described once, under "Common options". */
 const COMMON_OPTION_COMMANDS_MIN = 3;
 
+/** The page's own table, "Exit codes", replaces what the help of these commands says about them. */
+const COMMANDS_WITH_EXIT_TABLE = ['raftkv cli', 'raftkv lock'];
+
 export function cliSections(): Record<string, string> {
   const program = createProgram();
   const commands = descendantsOf(program);
@@ -77,6 +80,7 @@ function describeCommand(command: Command, common: ReadonlyMap<string, string>):
   const description = formatParagraph(command.description());
   const notes = helpEpilogue(command)
     .filter((part) => !part.startsWith('Examples:'))
+    .map((part) => (COMMANDS_WITH_EXIT_TABLE.includes(fullName(command)) ? linkExitCodes(part) : part))
     .map(formatParagraph);
   if (command.commands.length > 0) return [heading, description, ...notes].join('\n\n');
 
@@ -94,6 +98,10 @@ function describeCommand(command: Command, common: ReadonlyMap<string, string>):
   return [heading, code(`${fullName(command)} ${usage.trim()}`), description, escapeHtml(items.join('\n')), ...notes]
     .filter((part) => part !== '')
     .join('\n\n');
+}
+
+function linkExitCodes(text: string): string {
+  return text.replace(/^Exits with .*\n.*\b69 \(.*$/m, 'See [Exit codes](#exit-codes).');
 }
 
 /** Returns the paragraphs that `--help` prints after the options. */
