@@ -15,8 +15,6 @@ export const REQUEST_ID_LEVEL = 10;
 export const BOUND_LEVEL = 11;
 /** The cluster level from which a sum with a bound reads its counter as signed. */
 export const SIGNED_BOUND_LEVEL = 12;
-/** The peer protocol version from which nodes vote on logins and grants. */
-export const ACCESS_PROTOCOL = 11;
 
 interface VersionSupport {
   /** The range of peer protocol versions that the binary supports. */
@@ -31,7 +29,7 @@ interface VersionSupport {
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
-  protocolMin: 10,
+  protocolMin: 11,
   protocolMax: 12,
   logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10, 11, 12],
 };

@@ -91,10 +91,3 @@ export function outOfBoundsError(key: string, { delta, bounds }: Sum): RaftkvErr
   const message = `nothing was changed: ${change}`;
   return Object.assign(failureError('REQUEST_REFUSED', { message, reason: 'OUT_OF_BOUNDS' }), { key });
 }
-
-/** The nodes of 2.0.0 take a bound for a syntax error, and so do not name the step themselves. */
-export function explainRefusedBound<Failure>(error: Failure): Failure | RaftkvError {
-  if (!(error instanceof RaftkvError && error.code === 'REQUEST_REFUSED' && error.reason === undefined)) return error;
-  const remedy = 'min and max need release 3.0 on every node. Upgrade the nodes, and run `raftkv upgrade finish`.';
-  return new RaftkvError(error.code, error.message, remedy);
-}

@@ -85,7 +85,6 @@ export const SESSIONS_NOT_READY = encodeReplyLine(texts.SESSIONS_NOT_READY);
 export const SESSION_ENDED = encodeReplyLine(texts.SESSION_ENDED);
 export const SESSION_MOVED = encodeReplyLine(texts.SESSION_MOVED);
 export const OUT_OF_ORDER = encodeReplyLine(texts.OUT_OF_ORDER);
-export const TOO_MANY_SESSIONS = encodeReplyLine('SERVER_ERROR too many sessions');
 export const NO_TRANSACTION = encodeReplyLine('CLIENT_ERROR begin a transaction first: nothing was changed');
 export const NOT_IN_TRANSACTION = encodeReplyLine('CLIENT_ERROR this command can not be in a transaction');
 export const TRANSACTION_TOO_LARGE = encodeReplyLine(texts.TRANSACTION_TOO_LARGE);

@@ -3,7 +3,6 @@ import { describe, expect, it, vi } from 'vitest';
 import type { RaftkvClient, TransactionContext } from '../../src/client/api.ts';
 import { counter } from '../../src/coordination/main.ts';
 import { SEED } from '../support/seed.ts';
-import { answers, clientOf, fakeNode } from './fake-node.ts';
 import { newStore } from './support.ts';
 
 const INT64_MAX = 2n ** 63n - 1n;
@@ -189,14 +188,6 @@ describe('a bound', () => {
       });
     }
     expect(writes()).toBe(0);
-  });
-
-  it('names the upgrade if a node takes it for a syntax error', async () => {
-    const node = await fakeNode(answers('CLIENT_ERROR bad command line format'));
-    await expect(clientOf([node]).incr('n', -1, { min: 0 })).rejects.toMatchObject({
-      code: 'REQUEST_REFUSED',
-      remedy: expect.stringContaining('raftkv upgrade finish'),
-    });
   });
 });
 

@@ -33,17 +33,13 @@ export async function fakeNode(behave: Behaviour) {
         return;
       }
       if (text === PROBE_REQUEST) return;
-      if (text === 'begin\r\nabort\r\nsession\r\n') {
-        socket.write('OK\r\nOK\r\nERROR\r\n');
-        return;
-      }
       // Each subscription then gets a connection of its own.
       if (/^unfollow|^follow .* I\d+/.test(text)) {
         for (const line of text.trimEnd().split('\r\n'))
           socket.write(`${line.startsWith('unfollow') ? 'NOT_FOUND' : TOO_MANY_SUBSCRIPTIONS}\r\n`);
         return;
       }
-      if (text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
+      if (text === 'session\r\n') {
         socket.write(text.startsWith('abort') ? 'OK\r\nERROR\r\n' : 'ERROR\r\n');
         return;
       }

@@ -156,16 +156,9 @@ describe('update', () => {
 });
 
 describe('keepTtl in a cluster whose upgrade is not finished', () => {
-  it('never sends the value to a server without transactions, which might parse it as commands', async () => {
-    const node = await fakeNode((socket) => socket.write('ERROR\r\n'));
-    const writing = clientOf([node]).set('k', 'flush_all', { keepTtl: true });
-    await expect(writing).rejects.toMatchObject({ code: 'NOT_DONE' });
-    expect(node.requests).toEqual(['begin\r\n']);
-  });
-
   it('names the command that finishes it', async () => {
     const rejection = 'OK\r\nNOT_COMMITTED 1 SERVER_ERROR cannot keep the TTL: an upgrade is not finished\r\n';
-    const node = await fakeNode((socket, text) => socket.write(text === 'begin\r\n' ? 'OK\r\n' : rejection));
+    const node = await fakeNode((socket) => socket.write(rejection));
     const writing = clientOf([node]).set('k', 'x', { keepTtl: true });
     await expect(writing).rejects.toMatchObject({
       code: 'REQUEST_REFUSED',

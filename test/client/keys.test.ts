@@ -1,9 +1,7 @@
 import { createHash } from 'node:crypto';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { keyPart, lock, RaftkvError } from '../../src/library/main.ts';
 import { awaitWaiters } from '../coordination/support.ts';
-import { connectPatiently } from '../support/client-port.ts';
-import { fakeNode } from './fake-node.ts';
 import { storeRawKeys } from './raw-keys.ts';
 import { collect, newStore } from './support.ts';
 
@@ -94,40 +92,6 @@ describe('getMany of keys with spaces', () => {
     await storeRawKeys(port, small);
     for (const key of large) await store.set(key, 'x'.repeat(700_000));
     expect([...(await store.getMany([...large, 'not there', ...small])).keys()]).toEqual([...large, ...small]);
-  });
-
-  it('reads them separately from a 2.0.0 node, without sending a line that would close the connection', async () => {
-    const node = await fakeNode((socket, text) => {
-      for (const line of text.trimEnd().split('\r\n')) {
-        if (line.length > 2048) socket.destroy();
-        else socket.write(line.startsWith('list') ? 'CLIENT_ERROR invalid flag\r\n' : 'VA 1 f0 t-1 c1\r\nx\r\n');
-      }
-    });
-    const store = connectPatiently({ nodes: [node.address] });
-    onTestFinished(() => store.close());
-    const keys = Array.from({ length: 200 }, (_, i) => `city ${i}`);
-    expect([...(await store.getMany(keys))]).toEqual(keys.map((key) => [key, 'x']));
-  });
-
-  it('tests a node only once for long lines, and still reads after a rollback to 2.0.0', async () => {
-    let isRolledBack = false;
-    const lists: ('long' | 'short')[] = [];
-    const node = await fakeNode((socket, text) => {
-      for (const line of text.trimEnd().split('\r\n')) {
-        if (line.startsWith('list')) lists.push(line.length > 2048 ? 'long' : 'short');
-        if (!isRolledBack) socket.write('EN\r\n');
-        else if (line.length > 2048) socket.destroy();
-        else socket.write(line.startsWith('list') ? 'CLIENT_ERROR invalid flag\r\n' : 'VA 1 f0 t-1 c1\r\nx\r\n');
-      }
-    });
-    const store = connectPatiently({ nodes: [node.address] });
-    onTestFinished(() => store.close());
-    const keys = Array.from({ length: 200 }, (_, i) => `city ${i}`);
-    for (let call = 0; call < 2; call++) await store.getMany(keys);
-    expect(lists.splice(0)).toEqual(['short', 'long', 'long']);
-    isRolledBack = true;
-    for (let call = 0; call < 2; call++) expect((await store.getMany(keys)).size).toBe(200);
-    expect(lists).toEqual(['long', 'short', 'short']);
   });
 });
 

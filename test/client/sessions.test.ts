@@ -1,12 +1,10 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
-import { Command } from '../../src/requests/commands.ts';
-import { ConnectionTransaction } from '../../src/server/clients/transaction.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
@@ -338,25 +336,6 @@ describe('a session', () => {
     nodes[0].thaw();
     await Promise.all([transaction, write]);
     expect(await Promise.all(['a', 'b', 'c'].map((key) => client.get(key)))).toEqual(['second', '1', '1']);
-  });
-
-  it('probes again after a failed `begin`, whatever level the node reports', async () => {
-    const { nodes, client } = await newCluster(createManualClock().clock);
-    const { tryHandleLocally } = ConnectionTransaction.prototype;
-    const handle = vi.spyOn(ConnectionTransaction.prototype, 'tryHandleLocally');
-    onTestFinished(() => handle.mockRestore());
-    handle.mockImplementation(function (this: ConnectionTransaction, request, input) {
-      if (request.command !== Command.begin) return tryHandleLocally.call(this, request, input);
-      handle.mockRestore();
-      return 'retry';
-    });
-    await client.set('a', 'first');
-    nodes[0].freeze();
-    const transaction = client.transact(async (tx) => [tx.set('b', '1'), tx.set('c', '1')]);
-    await nodes[0].received('first\r\nbegin');
-    expect(nodes[0].sent()).not.toContain('set b');
-    nodes[0].thaw();
-    await transaction;
   });
 
   it('starts once the cluster supports sessions', async () => {

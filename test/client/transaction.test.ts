@@ -16,16 +16,13 @@ const setBoth = (store: RaftkvClient) =>
   });
 
 describe('the transactions of a client', () => {
-  it('are sent after the node has acknowledged `begin`, each as one request', async () => {
+  it('are each sent as one request', async () => {
     const node = await fakeNode(holds);
     const client = clientOf([node]);
     const calls = [setBoth(client), client.set('c', 'x'), setBoth(client)];
-    await node.received('begin');
-    expect(node.requests).toEqual(['begin\r\n']);
-    node.answer('begin', 'OK');
-    await node.received('set c');
     const transaction = 'begin\r\nset a 0 0 1 keepold\r\n1\r\nset b 0 0 1 keepold\r\n2\r\ncommit\r\n';
-    const requests = node.requests.slice(1).join('');
+    await node.received(transaction + transaction);
+    const requests = node.requests.join('');
     expect(requests).toBe(`set c 0 0 1 keepold\r\nx\r\n${transaction}${transaction}`);
     const committed = 'OK\r\nSTORED\r\nSTORED\r\nCOMMITTED 7';
     node.answer('set c', `STORED\r\n${committed}\r\nOK\r\nNOT_COMMITTED 2 SERVER_ERROR out of memory storing object`);
@@ -36,22 +33,8 @@ describe('the transactions of a client', () => {
     ]);
   });
 
-  it.each(['ERROR', 'SERVER_ERROR no transactions now: an upgrade is not finished'])(
-    'change nothing and block no other call if the server does not support them: %s',
-    async (reply) => {
-      const node = await fakeNode((socket, text) => socket.write(text === 'begin\r\n' ? `${reply}\r\n` : 'STORED\r\n'));
-      const client = clientOf([node]);
-      const calls = [setBoth(client), client.set('c', 'x')];
-      expect(await Promise.allSettled(calls)).toMatchObject([
-        { reason: { code: 'NOT_DONE', message: expect.stringContaining(reply) } },
-        { status: 'fulfilled' },
-      ]);
-      expect(node.requests.join('')).toBe('begin\r\nset c 0 0 1 keepold\r\nx\r\n');
-    },
-  );
-
   it('have an unknown outcome if their node dies and they have no sequence number', async () => {
-    const dies = await fakeNode((socket, text) => (text === 'begin\r\n' ? socket.write('OK\r\n') : socket.destroy()));
+    const dies = await fakeNode((socket) => socket.destroy());
     await expect(setBoth(clientOf([dies]))).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
   });
 });

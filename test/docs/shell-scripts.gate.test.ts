@@ -33,7 +33,6 @@ it('runs a cron job until it has succeeded on one machine', async () => {
 it.each([
   ['cli --url raftkv://app@127.0.0.1:CLOSED get a', 76],
   ['cli --url nonsense get a', 76],
-  ['cli --url raftkv://app@127.0.0.1:CLOSED --detailed-exit-codes get a', 76],
   ['cli get missing', 1],
 ])('does not report a job that `raftkv %s` ended as one that did not run', async (command, exitCode) => {
   const line = `raftkv lock job -- sh -ec 'echo started; raftkv ${command.replace('CLOSED', `${closedPort()}`)}'`;

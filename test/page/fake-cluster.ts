@@ -148,7 +148,9 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
         ? 'node 1 lost its data and is restoring it from its peers; no action is needed'
         : '',
       healthProblems: isUp(1, atMs) ? [] : ['node 1 is unreachable: connection refused'],
+      healthProblemCodes: isUp(1, atMs) ? [] : ['unreachable'],
       warnings: [],
+      warningCodes: [],
       nodes: IDS.map((id) => nodeAt(id, atMs)).map((node) => {
         const past = isFirst ? pastAt(node.id, atMs) : undefined;
         return { ...node, sample: node.sample && { ...node.sample, past } };

@@ -18,6 +18,8 @@ export function viewWith(changes: Partial<ClusterView>, nodes: readonly TestNode
     ...{ cluster: 'demo', clusterId: '01', atMs: 0, seenBy: 1, voters: views.map(({ id }) => id), learners: [] },
     ...{ leader: 1, term: 2, memberChange: '', upgrade: '', healthProblems: [], warnings: [], nodes: views },
     joining: [],
+    healthProblemCodes: [],
+    warningCodes: [],
     ...changes,
   };
 }

@@ -45,10 +45,7 @@ export async function namesOfTools(): Promise<Names> {
   await runUnderLock(session, shell);
   await runOnChanges(shell);
   await showAuthors(session);
-  await Promise.all([
-    shell.run('cli --detailed-exit-codes get shop:a', ' and no node'),
-    shell.run('lock shop:lock -- true', ' and no node'),
-  ]);
+  await Promise.all([shell.run('cli get shop:a', ' and no node'), shell.run('lock shop:lock -- true', ' and no node')]);
   return session.names;
 }
 
@@ -132,7 +129,7 @@ async function useUndo(session: Session): Promise<void> {
   await session.run('undo --user shop --json');
   await session.run('undo --prefix shop: --user shop --split-transactions --json');
   await session.run('undo --user shop --apply --json');
-  await session.exitCode('undo --user shop --prefix shop:d --apply --strict');
+  await session.exitCode('undo --user shop --prefix shop:d --apply');
   await session.exitCode('undo');
   await session.exitCode('export --at 2001-01-01T00:00:00Z');
 }
@@ -193,9 +190,7 @@ async function useSlowLog(session: Session): Promise<void> {
 }
 
 async function useDetailedExitCodes(shell: Shell): Promise<void> {
-  for (const command of ['get shop:a', 'get shop:none', 'get forbidden', 'nonsense'])
-    await shell.run(`cli --detailed-exit-codes ${command}`);
-  await shell.run('cli get forbidden');
+  for (const command of ['get shop:a', 'get shop:none', 'get forbidden', 'nonsense']) await shell.run(`cli ${command}`);
   await shell.run('cli --json get forbidden');
 }
 
@@ -212,7 +207,7 @@ async function runUnderLock(session: Session, shell: Shell): Promise<void> {
 
 async function runOnChanges(shell: Shell): Promise<void> {
   await (await shell.start('cli follow shop:a', 'RAFTKV_FOLLOW_')).stop();
-  await shell.run('cli --detailed-exit-codes follow --exact shop:a -- /nothing');
+  await shell.run('cli follow --exact shop:a -- /nothing');
 }
 
 /** Stops the node. */

@@ -16,9 +16,9 @@ describe('the command table', () => {
   });
 
   // Admission checks no level. A command above the base level needs a rejection of its own.
-  it('has no operation above the base level, except the sums with bounds, which the pipeline rejects', () => {
+  it('has no operation above the base level', () => {
     const names = namesWhere(({ op }) => op !== null && opTraits(op).level > baseLevel());
-    expect(names).toEqual(['boundedSumUp', 'boundedSumDown']);
+    expect(names).toEqual([]);
   });
 
   it('has a handler for exactly the commands that get a reply of their own', () => {

@@ -12,7 +12,7 @@ import {
   withoutPadding,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
-import type { BoundRefusals } from './bound-refusals.ts';
+import type { BoundRules } from './bound-rules.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -34,7 +34,7 @@ export class LibraryClient {
   readonly #plan: Plan;
   readonly #random: Random;
   readonly #history: History;
-  readonly #boundRefusals: BoundRefusals;
+  readonly #boundRules: BoundRules;
   readonly #workload: Workload;
   readonly #sender: Sender;
   /** Whether sessions in this run last until their client closes. */
@@ -59,14 +59,14 @@ export class LibraryClient {
     random: Random,
     nodes: readonly SimNode[],
     history: History,
-    boundRefusals: BoundRefusals,
+    boundRules: BoundRules,
   ) {
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
     this.#random = random;
     this.#history = history;
-    this.#boundRefusals = boundRefusals;
+    this.#boundRules = boundRules;
     this.#workload = { keys: plan.keys, flushes: false, currentKey: (keyId) => history.currentKey(keyId) };
     const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'clockJump');
     this.#keepsSessions = plan.upgrade === null && !endsSessions;
@@ -146,7 +146,7 @@ export class LibraryClient {
     const connectionsUsed = this.#connectionsUsed;
     const call = this.#world.nextTimestamp();
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
-    const inputs = requests.map(({ input }) => this.#boundRefusals.withRules(input, call, true));
+    const inputs = requests.map(({ input }) => this.#boundRules.withRules(input, call, true));
     if (isOwn) this.#checkOwn(inputs, outputs, this.#connectionsUsed > connectionsUsed);
     this.begin();
   }
@@ -183,8 +183,7 @@ export class LibraryClient {
     this.#history.replies++;
     this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
     if (output === 'nothing') return output;
-    if (output?.kind === 'reply' && this.#boundRefusals.recognize(output.text, call)) return 'nothing';
-    this.#history.record(this.#id, this.#boundRefusals.withRules(input, call, output !== undefined), output, call);
+    this.#history.record(this.#id, this.#boundRules.withRules(input, call, output !== undefined), output, call);
     if (output?.kind === 'value' && output.unique !== null) this.#uniques.set(key, output.unique);
     return output;
   }

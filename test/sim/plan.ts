@@ -239,8 +239,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
   const hasLogins = new Random(seed, 18).chance(LOGINS_SHARE);
-  // The checks of logins need `ACCESS_PROTOCOL`.
-  const hiddenProtocols = new Random(seed, 32).pick([0, 1, hasLogins ? 1 : 2]);
+  const hiddenProtocols = new Random(seed, 32).pick([0, 1, 1]);
   return {
     seed,
     nodeIds,

@@ -68,19 +68,19 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   const nodes = ids.map((id) => new SimNode(id, world, plan, random.fork(10 + id), network, checks));
   const flushes = random.chance(FLUSHING_SHARE);
   const history = new History(world, plan.keys);
-  const { boundRefusals } = checks.levels;
+  const { boundRules } = checks.levels;
   const clients = Array.from(
     { length: plan.clients },
-    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, boundRefusals, flushes),
+    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, boundRules, flushes),
   );
   const libraryClients = Array.from(
     { length: flushes ? 0 : plan.libraryClients },
-    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history, boundRefusals),
+    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history, boundRules),
   );
   const ledger = new Ledger(world);
   const transactionClients = Array.from(
     { length: flushes ? 0 : plan.transactionClients },
-    (_, i) => new TransactionClient(i, world, plan, new Random(seed, 600 + i), nodes, ledger, boundRefusals),
+    (_, i) => new TransactionClient(i, world, plan, new Random(seed, 600 + i), nodes, ledger),
   );
   const subscribers = Array.from(
     { length: new Random(seed, 700).pick(SUBSCRIBER_COUNTS) },
@@ -201,7 +201,6 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
       transactions: ledger.committed,
       sumsOutOfBounds: history.outOfBounds,
       transactionsOutOfBounds: ledger.outOfBounds,
-      boundsBelowLevel: boundRefusals.count,
     },
     cpuMs: cpuMs() - startedMs,
   };

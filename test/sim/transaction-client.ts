@@ -2,7 +2,6 @@ import { SUM_DOWN_FLAGS, SUM_UP_FLAGS } from '../../src/kv/operations/bound.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import type { Command } from '../kv/harness.ts';
 import type { Random } from '../support/random.ts';
-import type { BoundRefusals } from './bound-refusals.ts';
 import { type Ledger, lineOf, type Transaction } from './ledger.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -29,7 +28,6 @@ export class TransactionClient {
   readonly #world: World;
   readonly #plan: Plan;
   readonly #random: Random;
-  readonly #boundRefusals: BoundRefusals;
   readonly #nodes: readonly SimNode[];
   readonly #ledger: Ledger;
   readonly #usesSession: boolean;
@@ -53,22 +51,13 @@ export class TransactionClient {
   /** The balances most recently read. */
   #balances = new Map<string, { readonly value: string; readonly unique: number | null }>();
 
-  constructor(
-    id: number,
-    world: World,
-    plan: Plan,
-    random: Random,
-    nodes: readonly SimNode[],
-    ledger: Ledger,
-    boundRefusals: BoundRefusals,
-  ) {
+  constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], ledger: Ledger) {
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
     this.#random = random;
     this.#nodes = nodes;
     this.#ledger = ledger;
-    this.#boundRefusals = boundRefusals;
     this.#usesSession = random.chance(0.6);
     this.#nodeAt = random.below(nodes.length);
   }
@@ -229,12 +218,6 @@ export class TransactionClient {
 
   /** Handles a reply. Returns false if no more replies are expected on this connection. */
   #handleReply({ kind, call }: PendingRequest, reply: Reply): boolean {
-    if (this.#boundRefusals.recognize(reply.line, call)) {
-      // No earlier copy can have been applied at this level. The sequence number stays unused.
-      this.#close(this.#lines);
-      this.#failOver(reply.line);
-      return false;
-    }
     if (isOutcomeUnknown(reply) || isRefused(reply) || reply.line.startsWith('SERVER_ERROR no ')) {
       // A rejected write is known to have had no effect. After any other error, the outcome is unknown.
       if (kind === 'commit' && this.#session === '') this.#close(isRefused(reply) ? this.#lines : null);

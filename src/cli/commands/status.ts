@@ -339,7 +339,7 @@ function nodeTableRow({ node, response, failure }: NodeReport, overview: Cluster
   if (response === null) return [...own, ...UNKNOWN_CELLS, '-', `unreachable: ${failure.message}`];
   const reason = wordCause(reasonOf(response), { id: node.id, membership }, overview.leader !== 0);
   const state = response.ready ? 'ready' : `not ready: ${reason.text}`;
-  const { replica, version, build = version } = response;
+  const { replica, build } = response;
   if (replica === null) return [...own, ...UNKNOWN_CELLS, build, state];
   return [
     ...own,

@@ -1,4 +1,3 @@
-import { Option } from 'commander';
 import { ITEM_COMMANDS } from '../help/suggestions.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { parseBound, parseId, parseItemFlags, parseMax, withTargetOptions } from '../terminal/options.ts';
@@ -31,9 +30,7 @@ export function addCliCommand(program: Command): void {
     .option('--prefix', 'for delete: count the items whose keys start with the given one, ask, and delete them', false)
     .option('--yes', 'for delete --prefix: do not ask for confirmation', false)
     .option('--file <path>', 'read the value from a file; - for standard input')
-    .option('--exact', 'for follow: only the item with exactly this key, instead of a prefix', false)
-    // Scripts pass this flag, which asks for the default.
-    .addOption(new Option('--detailed-exit-codes').hideHelp());
+    .option('--exact', 'for follow: only the item with exactly this key, instead of a prefix', false);
   withSignalOptions(cli, 'for follow with a command: ')
     .rejectIfUnused(
       SIGNAL_FLAGS,

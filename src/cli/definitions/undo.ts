@@ -1,4 +1,3 @@
-import { Option } from 'commander';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { listParser } from '../terminal/options.ts';
 import { SELECTION_NOTES, withSelectionOptions } from './history-options.ts';
@@ -12,7 +11,6 @@ export function addUndoCommand(program: Command): void {
     )
     .option('--change <id>', 'select this change, as listed by `raftkv changes`; can be repeated', listParser(String))
     .option('--apply', 'perform the undo instead of previewing it', false)
-    .addOption(new Option('--strict').default(false).hideHelp())
     .option('--force', 'also restore items that have been written again since', false)
     .option(
       '--split-transactions',

@@ -3,14 +3,12 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
 
-/** A request that the client sends on its own behalf, to manage its session or to probe for transactions. */
-export type ControlRequest = 'session' | 'session end' | 'begin' | 'abort';
+/** A request that the client sends on its own behalf, to manage its session. */
+export type ControlRequest = 'session' | 'session end';
 
 type ChannelState =
   /** Connecting, logging in, or checking the node's cluster id. */
   | 'dialing'
-  /** Waiting for the response to `begin`, which shows whether the node supports transactions. */
-  | 'probing'
   /** Waiting for the response to `session`, which opens or resumes the session. */
   | 'resuming'
   /** Waiting to retry `session`, because the disks are full. */
@@ -23,11 +21,10 @@ type ChannelState =
   | 'retired';
 
 const NEXT_STATES: Record<ChannelState, readonly ChannelState[]> = {
-  dialing: ['probing', 'resuming', 'ready', 'retired'],
-  probing: ['resuming', 'retired'],
-  resuming: ['probing', 'resuming', 'awaiting-space', 'ready', 'retired'],
-  'awaiting-space': ['probing', 'resuming', 'retired'],
-  ready: ['probing', 'resuming', 'ending', 'retired'],
+  dialing: ['resuming', 'ready', 'retired'],
+  resuming: ['resuming', 'awaiting-space', 'ready', 'retired'],
+  'awaiting-space': ['resuming', 'retired'],
+  ready: ['resuming', 'ending', 'retired'],
   ending: ['retired'],
   retired: [],
 };
@@ -36,8 +33,6 @@ export class Channel<Call> {
   readonly name: 'reads' | 'writes';
   readonly node: Endpoint;
   readonly connection: Connection<Call | ControlRequest>;
-  /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
-  hasTransactions = false;
   /** When to request a session again, if none was available. */
   sessionRetryAtMs: number = Number.POSITIVE_INFINITY;
   /** The size of the calls that have no response yet, including those that have timed out. */

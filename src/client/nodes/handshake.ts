@@ -1,18 +1,17 @@
 /**
- * Prepares the write channel for calls: probes for transaction support, and opens or resumes the session. No call may
- * be pipelined after these requests, because a server without transactions or sessions would execute it.
+ * Prepares the write channel for calls: opens or resumes the session. No call may be pipelined after that request,
+ * because a node that refuses the session would execute the call without one.
  */
 import { type Clock, defer } from '../../base/clock.ts';
 import { SESSIONS_NOT_READY } from '../../memcached/reply-texts.ts';
 import type { Call } from './call.ts';
 import type { Channel } from './channel.ts';
-import { classifyReply, describeReply, isDenial, isNodeFailure, notDoneError, UPGRADE_REMEDY } from './outcomes.ts';
+import { classifyReply, describeReply, isDenial, isNodeFailure } from './outcomes.ts';
 import type { PendingCalls } from './pending-calls.ts';
 import type { SessionWindow } from './session-window.ts';
 
 /** What a response means for the sender. */
 export type HandshakeResult =
-  | { readonly kind: 'in-progress' }
   /** The session's calls have been resent, and the channel accepts new ones. */
   | { readonly kind: 'ready' }
   /** The handshake will repeat itself after a delay. */
@@ -40,19 +39,15 @@ export class Handshake {
 
   /** Whether a ready channel must repeat the handshake before it carries `call`. */
   isNeededFor(call: Call, channel: Channel<Call>): boolean {
-    const needsSession = call.changesData && this.#clock.monotonicMs() >= channel.sessionRetryAtMs;
-    return needsSession || (call.isTransaction && !channel.hasTransactions);
+    return call.changesData && this.#clock.monotonicMs() >= channel.sessionRetryAtMs;
   }
 
+  /** Resumes the session, or requests a new one if there is none. */
   start(channel: Channel<Call>): void {
-    const needsProbe = !channel.hasTransactions && this.#unsettledTransactions().length > 0;
-    if (needsProbe) {
-      channel.enter('probing');
-      channel.sendControl('begin');
-    } else {
-      this.#probeInAdvance(channel);
-      this.#requestSession(channel);
-    }
+    channel.enter('resuming');
+    this.#resumeSequence = this.#calls.dropAbandonedWrites();
+    if (this.#window.hasSession) channel.sendControl('session', this.#window.session, this.#resumeSequence);
+    else channel.sendControl('session');
   }
 
   /** Agrees on the next sequence number again, unless a handshake is in progress or the channel is retired. */
@@ -62,25 +57,6 @@ export class Handshake {
 
   stop(): void {
     this.#cancelRetry();
-  }
-
-  handleProbeReply(channel: Channel<Call>, line: string): HandshakeResult {
-    if (channel.state !== 'probing') {
-      channel.hasTransactions = line === 'OK';
-      return { kind: 'in-progress' };
-    }
-    const reason = `${describeReply(line)} to the \`begin\` of a transaction`;
-    const transactions = this.#unsettledTransactions();
-    if (line === 'OK') {
-      channel.hasTransactions = true;
-      channel.sendControl('abort');
-    } else if (isNodeFailure(line) || transactions.some((call) => call.mayHaveExecuted)) {
-      return { kind: 'node-unusable', reason };
-    } else {
-      for (const call of transactions) this.#calls.fail(call, reason, notDoneError(reason, undefined, UPGRADE_REMEDY));
-    }
-    this.#requestSession(channel);
-    return { kind: 'in-progress' };
   }
 
   handleSessionReply(channel: Channel<Call>, line: string): HandshakeResult {
@@ -95,24 +71,6 @@ export class Handshake {
     // such a refusal applies only to the writes that are waiting now.
     if (line === SESSIONS_NOT_READY || isDenial(line)) defer(() => (channel.sessionRetryAtMs = 0));
     return this.#complete(channel, session, Number(last));
-  }
-
-  /**
-   * This costs no round trip, while a later probe would hold up all writes until those in flight have been answered.
-   * Without any probe, a node that rejects `begin` would execute the lines of a transaction one by one.
-   */
-  #probeInAdvance(channel: Channel<Call>): void {
-    if (channel.hasTransactions) return;
-    channel.sendControl('begin');
-    channel.sendControl('abort');
-  }
-
-  /** Resumes the session, or requests a new one if there is none. */
-  #requestSession(channel: Channel<Call>): void {
-    channel.enter('resuming');
-    this.#resumeSequence = this.#calls.dropAbandonedWrites();
-    if (this.#window.hasSession) channel.sendControl('session', this.#window.session, this.#resumeSequence);
-    else channel.sendControl('session');
   }
 
   /** The disks are full, but the session has not expired: it will resolve the writes in doubt once there is space. */
@@ -149,11 +107,6 @@ export class Handshake {
       call.startAttempt(channel, this.#clock.monotonicMs());
     }
     return { kind: 'ready' };
-  }
-
-  /** Includes abandoned transactions that the session would still resend. */
-  #unsettledTransactions(): Call[] {
-    return [...new Set([...this.#calls, ...this.#window.values()])].filter((call) => call.isTransaction);
   }
 
   /** Whether another instance of the application, such as one on a cloned machine, has written in this session. */

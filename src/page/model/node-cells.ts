@@ -93,7 +93,7 @@ export const COLUMNS: readonly Column[] = [
   },
   {
     name: 'Build',
-    cell: ({ version, build = version }) => {
+    cell: ({ version, build }) => {
       const [, commit = ''] = /\((.*)\)$/.exec(build) ?? [];
       return cell(version, commit);
     },

@@ -7,8 +7,7 @@ export interface Identity {
   readonly cluster: { readonly name: string; readonly id: string };
   readonly user: string | null;
   readonly grants: { readonly read: readonly Bytes[]; readonly write: readonly Bytes[] };
-  /** A node of version 2 does not report it. */
-  readonly itemBytesMax?: number | undefined;
+  readonly itemBytesMax: number;
 }
 
 export async function readIdentity(send: Send, signal: AbortSignal): Promise<Identity> {

@@ -1,9 +1,8 @@
 // Exchanges the nodes' rights, so that none honors what a majority has withdrawn (docs/internals/design/access.md).
 
-import { ACCESS_PROTOCOL } from '../../base/versions.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import type { ReferenceNodes } from '../../storage/meta.ts';
-import { Component, type PeerHello } from '../component.ts';
+import { Component } from '../component.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { MetaWriter } from '../membership/membership.ts';
 import type { Loop } from '../node-loop.ts';
@@ -27,8 +26,8 @@ export class AccessAgreement extends Component {
   #reportedTerm = this.core.term;
   /** The latest report of each connected peer that has sent one. */
   readonly #reports = new Map<NodeId, AccessMessage>();
-  /** The connected peers, each with whether its release exchanges rights. */
-  readonly #peers = new Map<NodeId, boolean>();
+  /** The connected peers. */
+  readonly #peers = new Set<NodeId>();
   /** The peers that do not have the current version of each message. A full send buffer drops messages. */
   readonly #unsent = { accessReport: new Set<NodeId>(), accessAgreement: new Set<NodeId>() };
   /** The term and the voters for which this node, as the leader, last counted the votes. */
@@ -58,13 +57,12 @@ export class AccessAgreement extends Component {
     } else if (message.term >= this.core.term) this.#adopt(message.rights, message.reference);
   }
 
-  override onPeerConnected(peer: NodeId, { protocolMax }: PeerHello): void {
-    const exchangesRights = protocolMax >= ACCESS_PROTOCOL;
-    this.#peers.set(peer, exchangesRights);
+  override onPeerConnected(peer: NodeId): void {
+    this.#peers.add(peer);
     this.#reports.delete(peer);
     // A learner keeps its leader while it is cut off.
     if (peer === this.core.leader) this.#enforce(this.#agreed);
-    for (const peers of Object.values(this.#unsent)) if (exchangesRights) peers.add(peer);
+    for (const peers of Object.values(this.#unsent)) peers.add(peer);
     this.#countVotes();
     this.#sendUnsent();
   }
@@ -77,8 +75,6 @@ export class AccessAgreement extends Component {
   override onLeaderChanged(): void {
     if (this.#reportedTerm !== this.core.term) this.#broadcast('accessReport');
     this.#reportedTerm = this.core.term;
-    // A leader that does not exchange rights would never agree to a new login.
-    if (this.#peers.get(this.core.leader) === false) this.#adopt(ALL_RIGHTS, NO_REFERENCE);
     this.#countVotes();
     if (this.core.leader !== NO_NODE) this.#enforce(this.#agreed);
   }
@@ -128,7 +124,6 @@ export class AccessAgreement extends Component {
   /** Returns null for an absent voter. A report of an earlier term may be from before this node was cut off. */
   #voteOf(id: NodeId): Rights | null {
     if (id === this.core.id) return this.#own;
-    if (this.#peers.get(id) === false) return ALL_RIGHTS;
     const report = this.#reports.get(id);
     return report?.term === this.core.term ? report.rights : null;
   }
@@ -152,7 +147,7 @@ export class AccessAgreement extends Component {
   }
 
   #broadcast(kind: AccessMessage['kind']): void {
-    for (const [peer, exchangesRights] of this.#peers) if (exchangesRights) this.#unsent[kind].add(peer);
+    for (const peer of this.#peers) this.#unsent[kind].add(peer);
     this.#sendUnsent();
   }
 

@@ -8,7 +8,7 @@ import type { FailedSync, QuotaCheck } from './quota-check.ts';
 import type { QuotaRejection } from './quotas.ts';
 
 /** Why a request must not run. It is also the reply. */
-export type Rejection = Denial | QuotaRejection | 'flushDisabled' | 'boundsUnavailable';
+export type Rejection = Denial | QuotaRejection | 'flushDisabled';
 
 export type AdmissionVerdict =
   /** The request runs as this command: the requested one, or a fallback for the user's grants. */

@@ -272,10 +272,6 @@ const COUNTERS: MetricTable<number> = {
     'excessConnections',
     "Number of connections that exceeded the user's connectionsMax, whether or not it is enforced.",
   ),
-  raftkv_client_sessions_refused_total: clientCounter(
-    'sessions_refused',
-    'Number of client sessions that a full session table refused. From cluster level 7, it evicts instead.',
-  ),
   raftkv_client_received_bytes_total: clientCounter('bytes_read', 'Bytes received from clients.'),
   raftkv_client_sent_bytes_total: clientCounter('bytes_written', 'Bytes sent to clients.'),
   raftkv_peer_received_bytes_total: peerCounter(

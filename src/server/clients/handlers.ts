@@ -72,10 +72,7 @@ const HANDLERS: Readonly<Record<HandlerName, CommandHandler>> = {
   session: {
     isBarrier: true,
     start: (slot, { session }, request) => session.startSessionCommand(slot, argumentOf(request, 'session')),
-    finish(slot, { session, counters }) {
-      if (slot.code === 'tooManySessions') counters.sessions_refused++;
-      return session.finishSessionCommand(slot);
-    },
+    finish: (slot, { session }) => session.finishSessionCommand(slot),
     fail: failAsWriteIfProposed,
   },
   commit: {
@@ -185,6 +182,7 @@ function finishWrite(slot: Slot, { counters }: ClientState): EarlyReply {
     return code;
   }
   if (code === 'rejected') {
+    // Records from below level 11 can have this cause, also in a backup.
     if (text === 'boundsUnavailable') return text;
     if (text !== '') return { kind: 'quotaExceeded', message: text };
     slot.code = 'notStored';

@@ -1,9 +1,6 @@
 import type { Job } from '../../base/background-scheduler.ts';
-import { BOUND_LEVEL } from '../../base/versions.ts';
-import { Op } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
-import { argumentOf } from '../../requests/arguments.ts';
-import { Command, commandKindOf, commandSpecOf } from '../../requests/commands.ts';
+import { Command, commandKindOf } from '../../requests/commands.ts';
 import { EMPTY_REPLY, type Request } from '../../requests/request.ts';
 import { waitOf } from '../../requests/wait.ts';
 import { AccessCheck } from '../access/access-check.ts';
@@ -201,10 +198,7 @@ export class Pipeline implements SlotOwner {
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(command: Command, request: Request, input: Buffer, bytes: number): boolean {
     const { limits, windows, largeWrites, commandSplitter } = this.#host;
-    // A denial comes first, because the refusal of a request with an ID goes into the log.
-    const isAboveLevel = this.#isAboveLevel(command, request) && !wouldDeny(request, input, this.#client);
-    // The level may have risen without this node knowing.
-    const obstacle = this.#accessCheck.check(command) ?? (isAboveLevel ? this.readBarrier.pass() : null);
+    const obstacle = this.#accessCheck.check(command);
     if (obstacle !== null) return obstacle !== 'mustWait' && this.#queueFailure(obstacle, request, input);
     const kind = commandKindOf(command);
     const window = kind === 'write' ? windows.writes : windows.reads;
@@ -215,7 +209,7 @@ export class Pipeline implements SlotOwner {
     if (kind !== 'local' && !largeWrites.admitOrEnqueue(this.#owner, isLarge)) return false;
     if (kind === 'write' && !this.#proposeEarlierReads(request, input)) return false;
     this.#client.quotaCheck.beginRequest(this.#owner.requestEndOffset, this.#owner.traffic.receivedBytes);
-    const verdict = isAboveLevel ? 'boundsUnavailable' : admit(command, request, input, this.#client, this.#host);
+    const verdict = admit(command, request, input, this.#client, this.#host);
     if (verdict === 'mustWait') return false;
     // A `commit` ends its transaction even if it is not admitted.
     if (!isAdmitted(verdict)) this.#client.transaction.discard();
@@ -230,15 +224,6 @@ export class Pipeline implements SlotOwner {
     // An `mg` that creates its item is proposed only later, so a sync could release its reservation too early.
     if (kind === 'read' && this.#client.quotaCheck.hasReserved) this.#barrierSlot = slot;
     return true;
-  }
-
-  /** Every node would skip the whole batch that such a request is in. */
-  #isAboveLevel(command: Command, request: Request): boolean {
-    if (this.#host.replica.view.level >= BOUND_LEVEL) return false;
-    if (command === Command.commit) return this.#client.transaction.toRequest().commands.some(hasBound);
-    return command === Command.transact
-      ? argumentOf(request, 'transaction').commands.some(hasBound)
-      : hasBound(command);
   }
 
   #chargeWindow(slot: Slot): void {
@@ -275,8 +260,6 @@ export class Pipeline implements SlotOwner {
     // Another node, or a later copy, could be admitted, so the first answer to a request ID must be recorded.
     if (identity !== null && typeof rejection === 'object' && rejection.kind === 'quotaExceeded')
       this.#client.copyOf(request)?.proposeRejection(slot, rejection.message);
-    else if (identity !== null && rejection === 'boundsUnavailable')
-      this.#client.copyOf(request)?.proposeRejection(slot, rejection);
     else this.#replaceReply(slot, rejection);
   }
 
@@ -328,8 +311,4 @@ export class Pipeline implements SlotOwner {
     this.#queue.push(slot);
     return slot;
   }
-}
-
-function hasBound(command: Command): boolean {
-  return commandSpecOf(command).op === Op.boundedSum;
 }

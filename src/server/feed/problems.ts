@@ -21,8 +21,10 @@ export const problemOf = (code: CauseCode, text: string): Problem => ({ code, te
 
 /** What a node says about itself, in its sample or its status. Only readiness is known while it loads its log. */
 export interface HealthReport
-  extends Pick<NodeSample, 'reason' | 'reasonCode'>,
+  extends Pick<NodeSample, 'reason'>,
     Partial<Pick<NodeSample, 'role' | 'healthProblem' | 'healthProblemCode' | 'appliedIndex' | 'certificateExpiryMs'>> {
+  /** A node that is ready has none. */
+  readonly reasonCode?: string | undefined;
   readonly leader?: number | null;
   readonly warnings?: readonly string[];
   readonly warningCodes?: readonly string[] | undefined;

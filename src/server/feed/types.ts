@@ -63,12 +63,12 @@ const historyPointSchema = z.object({
 export const nodeSampleSchema = z.object({
   version: textSchema,
   /** The output of `raftkv --version`. */
-  build: z.optional(textSchema),
+  build: textSchema,
   /**
    * The cluster level (feature version) as of the last applied entry; see docs/internals/formats.md. `nextLevel` is the
    * pending upgrade, reported only by the leader.
    */
-  level: z.optional(nonNegativeSchema),
+  level: nonNegativeSchema,
   nextLevel: z.optional(
     z.nullable(z.object({ level: nonNegativeSchema, dueInMs: nonNegativeSchema, obstacle: textSchema })),
   ),
@@ -78,15 +78,15 @@ export const nodeSampleSchema = z.object({
   /** Why the node is not ready; empty if it is ready. */
   reason: textSchema,
   /** A `CauseCode`, like the other codes. They are not validated, because a later version may add some. */
-  reasonCode: z.optional(textSchema),
+  reasonCode: textSchema,
   /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: textSchema,
-  healthProblemCode: z.optional(textSchema),
+  healthProblemCode: textSchema,
   /** What is full, so that the node rejects requests: a `Resource`. */
   full: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
   /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
-  warningCodes: z.optional(z.array(textSchema).check(z.maxLength(WARNINGS_MAX))),
+  warningCodes: z.array(textSchema).check(z.maxLength(WARNINGS_MAX)),
   /** See `ReplicaStatus`. */
   slowness: z.optional(textSchema),
   /**
@@ -130,7 +130,7 @@ export const nodeSampleSchema = z.object({
   /** The total size of all items, and the limit above which writes are rejected. */
   storeBytes: nonNegativeSchema,
   storeBytesMax: nonNegativeSchema,
-  /** See `RequestIdsSummary`. Added in version 1.2.0. */
+  /** See `RequestIdsSummary`. */
   requestIds: z.optional(z.object({ count: nonNegativeSchema, bytes: nonNegativeSchema, usage: nonNegativeSchema })),
   /** The number of open client connections, and the limit. */
   connections: nonNegativeSchema,
@@ -311,8 +311,8 @@ export interface ClusterView {
   readonly healthProblems: readonly string[];
   readonly warnings: readonly string[];
   /** The code of each of `healthProblems` and of `warnings`; empty for a sentence that came without one. */
-  readonly healthProblemCodes?: readonly string[];
-  readonly warningCodes?: readonly string[];
+  readonly healthProblemCodes: readonly string[];
+  readonly warningCodes: readonly string[];
   /** All members, plus the nodes listed in the configuration file, sorted by id. */
   readonly nodes: readonly NodeView[];
 }

@@ -6,8 +6,7 @@ import type { NextLevel } from '../../replica/replica.ts';
 
 interface UpgradeReport {
   readonly id: number;
-  readonly build?: string | undefined;
-  readonly version: string;
+  readonly build: string;
   readonly level?: number | undefined;
   /** The pending increase of the cluster level. Reported only by the leader. */
   readonly nextLevel?: NextLevel | null | undefined;
@@ -32,7 +31,7 @@ export function describeUpgrade(nodes: readonly UpgradeReport[]): string {
     return `the cluster level will be raised from ${level} to ${next} in ${minutes} min, or with \`raftkv upgrade finish\`; ${rollback}`;
   }
   const builds = new Map<string, number[]>();
-  for (const { id, version, build = version } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);
+  for (const { id, build } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);
   if (builds.size < 2) return '';
   return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${nodesText(ids)}`).join(', ')}`;
 }

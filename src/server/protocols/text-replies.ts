@@ -10,7 +10,8 @@ export const SESSION_REFUSALS: Readonly<Record<SessionRejection, Buffer>> = {
   sessionEnded: replies.SESSION_ENDED,
   sessionMoved: replies.SESSION_MOVED,
   outOfOrder: replies.OUT_OF_ORDER,
-  tooManySessions: replies.TOO_MANY_SESSIONS,
+  // Only entries from below the base level have this result, and no client waits for those.
+  tooManySessions: replies.SESSIONS_NOT_READY,
 };
 
 /** The reply to a write with this result. It is empty where the reply has to include data. */

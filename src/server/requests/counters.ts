@@ -43,7 +43,6 @@ export function newCounters() {
     memory_kicks: 0,
     log_watcher_skipped: 0,
     log_watcher_sent: 0,
-    sessions_refused: 0,
     bytes_read: 0,
     bytes_written: 0,
     failed_reads: zeroFailureCounts(),

@@ -49,7 +49,7 @@ export class RequestCopy implements Proposer {
   /**
    * Makes a rejection the result of the request, unless it already has one. The node must not send a final response by
    * itself, because another copy may have succeeded, or may still do so.
-   * @param cause a quota's message, `boundsUnavailable`, or empty for a request that has waited for its lock in vain
+   * @param cause a quota's message, or empty for a request that has waited for its lock in vain
    */
   proposeRejection(slot: Slot, cause: string): void {
     slot.startProposal();

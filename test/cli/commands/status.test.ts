@@ -36,6 +36,7 @@ const answer = (nodeId: number, term: number, leader: number, changes: object = 
     cluster: 'demo',
     nodeId,
     version: '1.0.0',
+    build: '1.0.0',
     ready: leader !== 0,
     reason: leader === 0 ? 'no leader' : '',
     certificateExpiryMs: null,

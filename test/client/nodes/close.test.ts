@@ -2,8 +2,6 @@ import { describe, expect, it } from 'vitest';
 import { watchStream } from '../../../src/client/nodes/watch-stream.ts';
 import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
 
-const PROBE = ['begin\r\n', 'abort\r\n'];
-
 describe('closing a sender', () => {
   it('rejects pending calls immediately, and resolves when the session has ended', async () => {
     const { nodes, time, sender, incr, timeOf } = await createConnectedNetwork({ roundTripMs: 100 });
@@ -24,7 +22,7 @@ describe('closing a sender', () => {
     const closed = sender.close();
     node.state = 'up';
     await timeOf(closed);
-    expect([await count, node.requests]).toEqual(['NOT_DONE', [...PROBE, 'session\r\n', 'session end\r\n']]);
+    expect([await count, node.requests]).toEqual(['NOT_DONE', ['session\r\n', 'session end\r\n']]);
   });
 
   it.each(['down', 'frozen'] as const)('ends the session through another node if its own is %s', async (state) => {
@@ -32,7 +30,7 @@ describe('closing a sender', () => {
     nodes[0].state = state;
     await run(50);
     await timeOf(sender.close());
-    expect(nodes[1].requests).toEqual([...PROBE, 'session a-1 2\r\n', 'session end\r\n']);
+    expect(nodes[1].requests).toEqual(['session a-1 2\r\n', 'session end\r\n']);
   });
 
   it.each([

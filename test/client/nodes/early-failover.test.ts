@@ -12,13 +12,7 @@ describe('a client whose node stops responding', () => {
       const { nodes, events, get, incr, timeOf } = await createConnectedNetwork();
       nodes[0].state = state;
       expect(await timeOf(Promise.all([get(), incr()]))).toBeLessThan(FAILOVER_MS_MAX);
-      expect(nodes[1].requests.toSorted()).toEqual([
-        '2 incr n 1\r\n',
-        'abort\r\n',
-        'begin\r\n',
-        'get a\r\n',
-        'session a-1 2\r\n',
-      ]);
+      expect(nodes[1].requests.toSorted()).toEqual(['2 incr n 1\r\n', 'get a\r\n', 'session a-1 2\r\n']);
       expect(events).toEqual(['connect node:0', 'error PEER_UNREACHABLE', 'connect node:1', 'failover node:0 node:1']);
     },
   );

@@ -104,16 +104,6 @@ describe('the agreement on rights', () => {
     await cluster.run(ELECTION_MS);
     expect(agreed.get(3)).toEqual(NEW);
   });
-
-  it('counts a node of a release without it as having every right', async () => {
-    const { cluster, agreed, push } = await start();
-    cluster.kill(3);
-    cluster.network.protocolMax.set(3, 10);
-    await cluster.restart(3);
-    await cluster.run(ELECTION_MS);
-    await push(NEW, 1);
-    expect(agreed.get(1)).toEqual(['kept', 'new', 'old']);
-  });
 });
 
 describe('the contact with the leader', () => {

@@ -38,7 +38,7 @@ describe('readiness', () => {
       reasonCode: 'lowLevel',
       served: 0,
     });
-    status = { ...status, level: 10, healthProblem: '' };
+    status = { ...status, level: 11, healthProblem: '' };
     clock.advance(50);
     reads[1]?.onReadReady();
     expect({ ...readiness.current(), served }).toEqual({ ready: true, reason: '', served: 1 });

@@ -1,5 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
-import { BOUND_LEVEL, SIGNED_BOUND_LEVEL } from '../../../src/base/versions.ts';
+import { SIGNED_BOUND_LEVEL } from '../../../src/base/versions.ts';
+import { Op } from '../../../src/kv/operations/operations.ts';
+import { RequestCopy } from '../../../src/server/requests/request-copy.ts';
 import { newClient } from '../../support/client-port.ts';
 import type { FakeReplicaOptions } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
@@ -244,39 +246,17 @@ it('a bound reads its counter unsigned below the level that sees debts, so that 
   expect(await say(...sums)).toEqual(['STORED', '1', '0', 'STORED', 'OUT_OF_BOUNDS']);
 });
 
-describe('before the upgrade is finished, a sum with a bound', () => {
-  const level = BOUND_LEVEL - 1;
-
-  it('is refused with the step to take, and the writes around it are not', async () => {
-    const { say, post, items } = await newStore({}, { level });
-    const refusal = expect.stringMatching(/^SERVER_ERROR .*raftkv upgrade finish/);
-    expect(await say(set('n', '5'), 'sumdown n 1 0 0', 'begin', 'sumdown n 1 0 0', 'commit', 'incr n 1')).toEqual([
-      'STORED',
-      refusal,
-      'OK',
-      refusal,
-      '6',
-    ]);
-    expect(await post(TAKE_ONE)).toMatchObject({ status: 501, body: expect.stringContaining('raftkv upgrade finish') });
-    expect(items()).toEqual({ n: '6' });
+it('a request ID keeps the refusal that a cluster below level 11 has recorded for it', async () => {
+  const { say, port, items } = await newStore();
+  const buy = () => ask(port, 'POST /transactions?requestId=a', transactionOf(TAKE_ONE));
+  await say(set('n', '5'));
+  vi.spyOn(RequestCopy.prototype, 'propose').mockImplementationOnce(function (this: RequestCopy, command, completion) {
+    const cause = Buffer.from('boundsUnavailable');
+    this.propose(command.begin(Op.reject, cause, 0, 0).setStorageFields(0, 0, 0, cause.length), completion);
   });
-
-  it('keeps that refusal for its request ID', async () => {
-    const { say, port, replica, items } = await newStore({}, { level });
-    const buy = () => ask(port, 'POST /transactions?requestId=a', transactionOf(TAKE_ONE));
-    await say(set('n', '5'));
-    expect(await buy()).toMatchObject({ status: 501 });
-    replica.machine.raiseLevel(BOUND_LEVEL);
-    expect(await buy()).toMatchObject({ status: 501, headers: { 'idempotent-replayed': 'true' } });
-    expect(items()).toEqual({ n: '5' });
-  });
-
-  it('puts nothing into the log for a user who may not write the counter', async () => {
-    const { send, replica } = await newStore({ credentials: credentialsOf(USERS) }, { level });
-    replica.proposals = [];
-    const { status } = await send('POST /transactions?requestId=a', transactionOf({ ...TAKE_ONE, key: 'public' }));
-    expect({ status, proposals: replica.proposals }).toEqual({ status: 403, proposals: [] });
-  });
+  expect(await buy()).toMatchObject({ status: 501 });
+  expect(await buy()).toMatchObject({ status: 501, headers: { 'idempotent-replayed': 'true' } });
+  expect(items()).toEqual({ n: '5' });
 });
 
 describe('the counters of conflicts and bounds', () => {

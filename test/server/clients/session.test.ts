@@ -124,14 +124,6 @@ describe('the session of a client', () => {
   });
 });
 
-it('counts the sessions that are rejected at the limit, without adding a line to stats', { tags: 'long' }, async () => {
-  const { port, server } = await serveStore({}, new FakeReplica({ level: 6 }));
-  const replies = await talk(port, ...Array<string>(1030).fill('session'), 'stats');
-  expect(replies.filter((line) => line === 'SERVER_ERROR too many sessions')).toHaveLength(6);
-  expect(server.counters.sessions_refused).toBe(6);
-  expect(replies.join()).not.toContain('sessions_refused');
-});
-
 it('does not acknowledge a session command that was never proposed, even right after one that failed', async () => {
   const { port, replica } = await serveStore();
   const client = await newClient(port);

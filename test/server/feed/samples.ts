@@ -1,3 +1,4 @@
+import { baseLevel } from '../../../src/base/versions.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
 
 /** Returns the sample of an idle follower of node 1, with `changes` applied. */
@@ -13,6 +14,11 @@ export function sampleWith(changes: Partial<NodeSample> = {}): NodeSample {
     operations: { get: 0, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 },
     requestDurations: { boundsMs: [1, 10, 100], reads: [0, 0, 0, 0], writes: [0, 0, 0, 0] },
     ...{ followers: [], elections: [], lastWrite: null },
+    build: changes.version ?? '0.1.0',
+    level: baseLevel(),
+    reasonCode: '',
+    healthProblemCode: '',
+    warningCodes: [],
     electionSteps: [],
     incidents: [],
     ...changes,

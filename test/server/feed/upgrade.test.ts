@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { describeUpgrade } from '../../../src/server/feed/upgrade.ts';
 
-const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, version: '0.2.0', build, level: 10 }));
+const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, build, level: 11 }));
 const finished = nodes('0.2.0 (b)', '0.2.0 (b)', '0.2.0 (b)');
 const withNext = (level: number, dueInMs: number, obstacle = '') =>
   finished.map((node) => ({ ...node, nextLevel: node.id === 2 ? { level, dueInMs, obstacle } : null }));
@@ -11,19 +11,15 @@ it('reports nothing once all nodes run the same build and the cluster level is u
   expect(describeUpgrade([])).toBe('');
 });
 
-it('lists the nodes that run each build, including nodes that report only their version', () => {
-  expect(
-    describeUpgrade([
-      { id: 1, version: '0.1.0' },
-      ...nodes('0.1.0', '0.2.0 (b)').slice(1),
-      { id: 3, version: '0.1.0' },
-    ]),
-  ).toBe('the nodes run different builds: 0.1.0 on nodes 1 and 3, 0.2.0 (b) on node 2');
+it('lists the nodes that run each build', () => {
+  expect(describeUpgrade(nodes('0.1.0', '0.2.0 (b)', '0.1.0'))).toBe(
+    'the nodes run different builds: 0.1.0 on nodes 1 and 3, 0.2.0 (b) on node 2',
+  );
 });
 
 it('reports how long rollback remains possible and how to finish the upgrade', () => {
-  expect(describeUpgrade(withNext(11, 40 * 60_000 - 1))).toBe(
-    'the cluster level will be raised from 10 to 11 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
+  expect(describeUpgrade(withNext(12, 40 * 60_000 - 1))).toBe(
+    'the cluster level will be raised from 11 to 12 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
   );
   expect(describeUpgrade(withNext(11, 0))).toContain('in 1 min');
 });
@@ -34,12 +30,12 @@ it('promises no rollback below the base level', () => {
 });
 
 it('names a node that blocks the upgrade', () => {
-  expect(describeUpgrade(withNext(10, 3_600_000, 'node 3 runs an older program'))).toBe(
-    'the cluster level stays at 10: node 3 runs an older program',
+  expect(describeUpgrade(withNext(12, 3_600_000, 'node 3 runs an older program'))).toBe(
+    'the cluster level stays at 11: node 3 runs an older program',
   );
 });
 
 it('names the nodes of each build in ascending order', () => {
-  const reports = [5, 2, 4, 1].map((id) => ({ id, version: id === 1 ? '1.0.0' : '2.0.0' }));
+  const reports = [5, 2, 4, 1].map((id) => ({ id, build: id === 1 ? '1.0.0' : '2.0.0' }));
   expect(describeUpgrade(reports)).toContain('2.0.0 on nodes 2, 4 and 5');
 });

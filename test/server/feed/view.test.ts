@@ -62,7 +62,8 @@ describe('a cluster view', () => {
     expect({ pending: nodes[1]?.pending, codes: healthProblemCodes }).toEqual({ pending: codes.length === 0, codes });
   });
 
-  it.each([undefined, 'fromALaterVersion'])('shows a sentence with the code %s as it is', (healthProblemCode) => {
+  it('shows a sentence with an unknown code as it is', () => {
+    const healthProblemCode = 'fromALaterVersion';
     const healthProblem = 'this node is not a member of a cluster yet; to add it: raftkv member add 2';
     const view = buildView({ peerOf: () => ({ sample: sampleWith({ healthProblem, healthProblemCode }) }) });
     expect(view.healthProblems).toEqual([healthProblem]);

@@ -11,7 +11,6 @@
  */
 import { createRequire } from 'node:module';
 import { systemClock } from '../../../src/base/clock.ts';
-import { ClusterAccess } from '../../../src/server/access/cluster-access.ts';
 import { Random } from '../../support/random.ts';
 import { Cluster } from '../applications/cluster.ts';
 import { withSimulatedPlatform } from '../applications/platform.ts';
@@ -39,7 +38,7 @@ export function loadFleets(paths: readonly string[], onTrace: ((line: string) =>
   const load = createRequire(import.meta.url);
   const builds: Builds = {
     library: (release) => load(paths[BUILDS.indexOf(release)] ?? ''),
-    binary: (release) => adaptBinary(load(paths[BUILDS.length + BUILDS.indexOf(release)] ?? '')),
+    binary: (release) => load(paths[BUILDS.length + BUILDS.indexOf(release)] ?? ''),
   };
 
   function runFleet(fleet: Fleet): RunResult {
@@ -54,17 +53,6 @@ export function loadFleets(paths: readonly string[], onTrace: ((line: string) =>
   }
 
   return { runFleet, runSeed: (seed: number) => runFleet(fleetOf(seed)) };
-}
-
-/** 2.0.0 has no `ClusterAccess`, and its client port takes null for a node without logins, as all of a fleet's are. */
-function adaptBinary(binary: Binary): Binary {
-  if (Object.hasOwn(binary, 'ClusterAccess')) return binary;
-  return {
-    ...binary,
-    ClusterAccess,
-    openSimClientPort: (clock, replica, limits, _access, ...rest) =>
-      binary.openSimClientPort(clock, replica, limits, null as never, ...rest),
-  };
 }
 
 type Release = (typeof BUILDS)[number];

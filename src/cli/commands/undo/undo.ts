@@ -37,7 +37,6 @@ import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 export interface UndoOptions extends PlanningOptions {
   readonly apply: boolean;
   /** Refuse to write outside `--prefix` even in a terminal, without asking. */
-  readonly strict: boolean;
   readonly json: boolean;
 }
 
@@ -124,8 +123,8 @@ async function previewOrApply(undo: PlannedUndo): Promise<number> {
 }
 
 /** Only a user at a terminal can agree. Their preview goes ahead, because the command that it prints will ask. */
-async function mayWriteOutsidePrefix({ strict, apply }: UndoOptions, count: number): Promise<boolean> {
-  if (strict || !canPrompt()) return false;
+async function mayWriteOutsidePrefix({ apply }: UndoOptions, count: number): Promise<boolean> {
+  if (!canPrompt()) return false;
   return !apply || confirm(`Also change ${formatCountWithNoun(count, 'item')} outside --prefix?`);
 }
 

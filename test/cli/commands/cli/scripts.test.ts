@@ -240,16 +240,13 @@ describe('a lone - as the value of raftkv cli', () => {
 });
 
 describe('the exit code of raftkv cli', () => {
-  it.each([[[]], [['--detailed-exit-codes']]])(
-    'is 76 for a rejected command under raftkv lock, with %j',
-    async (flags) => {
-      const { run } = await serveCluster();
-      await run('cli', 'set', 'a', 'x');
-      vi.stubEnv('RAFTKV_LOCK_KEY', 'lock:job');
-      onTestFinished(() => void vi.unstubAllEnvs());
-      expect((await run('cli', ...flags, 'incr', 'a')).code).toBe(76);
-    },
-  );
+  it('is 76 for a rejected command under raftkv lock', async () => {
+    const { run } = await serveCluster();
+    await run('cli', 'set', 'a', 'x');
+    vi.stubEnv('RAFTKV_LOCK_KEY', 'lock:job');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect((await run('cli', 'incr', 'a')).code).toBe(76);
+  });
 
   it.each([
     ['get a', 1],
@@ -258,12 +255,10 @@ describe('the exit code of raftkv cli', () => {
     ['set a x\nincr a', 65],
     ['set a x\nbegin\nadd a y\nset b 1\ncommit', 1],
     ['begin\nabort', 1],
-  ])('for %j is %i, with or without --detailed-exit-codes', async (input, code) => {
+  ])('for %j is %i', async (input, code) => {
     const { run } = await serveCluster();
     pipe(input);
     expect((await run('cli')).code).toBe(code);
-    pipe(input);
-    expect((await run('cli', '--detailed-exit-codes')).code).toBe(code);
   });
 
   it('exits with 69 if the cluster is down', async () => {

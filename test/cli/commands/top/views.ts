@@ -26,6 +26,8 @@ export function viewAfter(
       joining: [],
     },
     ...{ leader: 1, term: 2, memberChange: '', upgrade: '', healthProblems: [], warnings: [], nodes },
+    healthProblemCodes: [],
+    warningCodes: [],
     ...changes,
   };
 }

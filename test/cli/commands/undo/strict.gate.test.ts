@@ -88,14 +88,6 @@ describe('an undo that reaches outside --prefix', () => {
     expect(await state()).toEqual(['5', null]);
   });
 
-  it('in a terminal, is refused by --strict without a question', async () => {
-    const { undo, state } = await mistakeAfterCheckout();
-    vi.spyOn(prompt, 'confirm').mockResolvedValue(true);
-    useTerminal({ showsOutput: true });
-    expect(await undo('--strict', '--apply')).toMatchObject({ code: 1 });
-    expect(await state()).toEqual(['0', 'paid']);
-  });
-
   it.each([
     ['y', 0, ['5', null]],
     ['', 1, ['0', 'paid']],
