@@ -93,6 +93,7 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
   /** What a request has last stored of its own session. */
   const lastSaves = new WeakMap<object, Pick<DatedRead, 'id' | 'endMs'>>();
   const latestReads = new LatestReads();
+  // A wrapper may reorder the calls on a session, so only the client itself is trusted to keep their order.
   const queue = createSessionQueue(items, latestReads, internalsOf(client) !== undefined);
 
   const track = <Data extends SessionData>(data: Data, read?: Origin['read'], hasOwnDate = false): Data => {

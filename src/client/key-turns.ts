@@ -196,6 +196,7 @@ class TurnQueue {
 
   #wakeAfter(result: TurnResult): void {
     const { ending, startMs, endMs } = result;
+    // Doubling drains a long queue quickly once its transactions all give up, such as after a sell-out.
     const wanted = ending === 'used' ? 0 : Math.max(1, (endMs - startMs) / WASTED_MS_PER_WAKE, 2 * this.#wakeCount);
     this.#wakeCount = Math.min(Math.floor(wanted), this.sleepers.size);
     for (let left = this.#wakeCount; left > 0; ) {

@@ -152,6 +152,7 @@ export class StateMachine {
   /** Prepares restored state for a new cluster: drops all sessions, and continues CAS values after `casCounter`. */
   resetForNewCluster(casCounter: number): void {
     this.#state.sessions = new ProposerSessions();
+    // The backup may lack a session's latest writes, so its client must not resume it.
     this.#state.clientSessions = new ClientSessions();
     this.#state.casCounter = casCounter;
   }

@@ -104,6 +104,7 @@ function buildPlan(tracker: KeyTracker, machine: StateMachine, nowMs: number, op
     });
     const pending = members.filter((_, i) => writes[i]?.action !== 'keep');
     if (pending.length === 0) continue;
+    // Keys that need no write count too: a deposit may have returned one account of a transfer to its old balance.
     const groupCause = members.find(({ cause }) => cause !== null)?.cause ?? null;
     const isDoubtful = !options.force && members.some(({ key }) => tracker.doubtfulKeys.has(key));
     const obstacle = isDoubtful ? 'possibleUndo' : obstacleOf(writes, options.itemBytesMax);

@@ -60,6 +60,7 @@ function planSave(save: Save, stored: Item | null, isBusy: boolean): Plan {
 function planDelete(intent: Delete, stored: Item | null, isBusy: boolean): Plan {
   if (stored === null) return stop('missing');
   if (isLock(stored)) return stop('locked');
+  // Not tied to a version, because a busy item would have changed again by the time the deletion arrives.
   if (intent.isForced) return change(null, true);
   const hasChanged = isBusy || conflictOf(['value', 'flags'], intent.base, stored) !== null;
   return hasChanged ? ask({ ...intent, isForced: true }) : change(null);

@@ -59,6 +59,7 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
     const last = append.at(-1);
     this.#pendingWrites.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
     this.context.observer?.onWalWrite(reset, hardState, append);
+    // The hard state shares the write, so that no entry becomes durable before the term that it belongs to.
     this.context.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),

@@ -126,6 +126,7 @@ export class Bootstrap {
       : null;
   }
 
+  /** The node id is not enough: a wiped node would consider itself a member (dragonboat 256). */
   #isThisDirectoryListedIn(first: Configuration): boolean {
     const { id, eligibility } = this.#core;
     return findMemberDetail(first, id)?.directoryId === eligibility.directoryId;
