@@ -1,7 +1,5 @@
 import { nextRelease } from '../../releases/next.ts';
-import { accessMutants } from './access-mutants.ts';
 import { adapterMutants } from './adapter-mutants.ts';
-import { archiveMutants } from './archive-mutants.ts';
 import { authorMutants } from './author-mutants.ts';
 import { backlogMutants } from './backlog-mutants.ts';
 import { boundMutants } from './bound-mutants.ts';
@@ -9,28 +7,21 @@ import { callMutants } from './call-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { coordinationMutants } from './coordination-mutants.ts';
 import { floodMutants } from './flood-mutants.ts';
-import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
-import { lockQueueMutants } from './lock-queue-mutants.ts';
 import { memberMutants } from './member-mutants.ts';
 import { mirrorMutants } from './mirror-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
-import { pageMutants } from './page-mutants.ts';
-import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
-import { pipeliningMutants } from './pipelining-mutants.ts';
 import { programMutants } from './program-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
 import { raftMutants } from './raft-mutants.ts';
-import { renewalMutants } from './renewal-mutants.ts';
 import { requestIdMutants } from './request-id-mutants.ts';
 import { serverMutants } from './server-mutants.ts';
 import { sessionMutants } from './session-mutants.ts';
 import { snapshotMutants } from './snapshot-mutants.ts';
 import { storageMutants } from './storage-mutants.ts';
 import { transactionMutants } from './transaction-mutants.ts';
-import { undoMutants } from './undo-mutants.ts';
 import { withdrawalMutants } from './withdrawal-mutants.ts';
 
 export const allMutants: readonly Mutant[] = [
@@ -43,28 +34,19 @@ export const allMutants: readonly Mutant[] = [
   ...authorMutants,
   ...transactionMutants,
   ...boundMutants,
-  ...keepMutants,
-  ...partMutants,
   ...levelMutants,
   ...mirrorMutants,
   ...serverMutants,
   ...floodMutants,
-  ...accessMutants,
   ...withdrawalMutants,
-  ...archiveMutants,
   ...clientMutants,
   ...callMutants,
   ...backlogMutants,
   ...coordinationMutants,
-  ...renewalMutants,
-  ...lockQueueMutants,
   ...adapterMutants,
-  ...pipeliningMutants,
   ...programMutants,
   ...quotaMutants,
-  ...undoMutants,
   ...requestIdMutants,
-  ...pageMutants,
 ];
 
 export function changesOf(mutant: Mutant): readonly Change[] {

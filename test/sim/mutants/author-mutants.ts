@@ -1,8 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
 /** Bugs in recording authors, and in binding client sessions to them. */
-const test = 'test/kv/authors.test.ts';
-
 export const authorMutants: readonly Mutant[] = [
   {
     name: 'author-first-of-batch',
@@ -28,15 +26,6 @@ export const authorMutants: readonly Mutant[] = [
     replace: "executor.endBatch(); return 'paused';",
   },
   {
-    name: 'author-outlives-batch',
-    fault: 'attributes commands without an author to the last author of an earlier batch',
-    file: 'kv/command-executor.ts',
-    within: 'endBatch',
-    find: 'this.#command.author.clear();',
-    replace: '',
-    test,
-  },
-  {
     name: 'parts-without-author',
     fault: 'sends the parts of a large command without its author',
     file: 'server/sharing/command-splitter.ts',
@@ -52,39 +41,12 @@ export const authorMutants: readonly Mutant[] = [
     replace: 'session === undefined',
   },
   {
-    name: 'anyone-writes-in-session',
-    fault: "accepts a write in another user's session",
-    file: 'kv/client-sessions/table.ts',
-    within: 'admitWrite',
-    find: ' || !mayUse(session, author)',
-    replace: '',
-    test,
-  },
-  {
     name: 'owner-matched-by-prefix',
     fault: "lets a user into the session of one whose name is a prefix of the user's own",
     file: 'kv/operations/author.ts',
     within: 'equals',
     find: 'byteString.length !== this.#end - this.#start',
     replace: 'byteString.length > this.#end - this.#start',
-  },
-  {
-    name: 'older-session-never-owned',
-    fault: 'leaves a session from before the level without an owner when it is resumed',
-    file: 'kv/client-sessions/table.ts',
-    within: 'execute',
-    find: 'this.#claim(session, author);',
-    replace: '',
-    test,
-  },
-  {
-    name: 'no-author-uses-any-session',
-    fault: 'lets any user into a session through a node that has not applied the level entry',
-    file: 'kv/client-sessions/table.ts',
-    within: 'mayUse',
-    find: 'owner === ANONYMOUS',
-    replace: 'true',
-    test,
   },
   {
     name: 'snapshot-without-owners',

@@ -52,15 +52,6 @@ export const boundMutants: readonly Mutant[] = [
     replace: "if (rejection === 'outOfBounds') return { kind: 'refusal', position, reason: rejection };",
   },
   {
-    name: 'bound-before-level',
-    fault: 'proposes a sum with a bound before the cluster has reached its level',
-    mixed: 'both',
-    file: 'server/clients/pipeline.ts',
-    within: '#isAboveLevel',
-    find: 'level >= BOUND_LEVEL',
-    replace: 'level >= 0',
-  },
-  {
     name: 'bound-lost-in-combined-sums',
     fault: 'drops the bound of a sum if another sum of the key has none',
     file: 'client/sums.ts',

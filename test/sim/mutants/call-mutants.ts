@@ -37,20 +37,6 @@ export const callMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'writer-starved-by-readers',
-    fault: 'makes the writer of a key wait for every queued transaction that reads it, as 0.4.0 did',
-    file: 'client/key-turns.ts',
-    within: 'take',
-    find: 'return turn;',
-    replace: `for (const [read, isWritten] of settings.keys) {
-        if (queue === undefined || isWritten) continue;
-        this.#queues.set(read, queue);
-        void Turn.whenFinished([turn]).then(() => queue.isEmpty && this.#queues.delete(read));
-      }
-      return turn;`,
-    test: 'test/client/key-turns.test.ts',
-  },
-  {
     name: 'new-transaction-overtakes-turns',
     fault: 'lets new transactions commit ahead of those that wait for their turn',
     file: 'client/transaction.ts',
@@ -203,47 +189,6 @@ export const callMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'wasted-turn-wakes-all',
-    fault: 'reruns a whole queue of transactions after one wasted turn, as 1.1.0 did',
-    file: 'client/key-turns.ts',
-    find: 'Math.floor(wanted)',
-    replace: 'wanted && Infinity',
-    test: 'test/sim/applications/transaction-queue.test.ts',
-  },
-  {
-    name: 'wakes-never-double',
-    fault: 'drains a long queue slowly after a sell-out',
-    file: 'client/key-turns.ts',
-    find: '2 * this.#wakeCount',
-    replace: '0',
-    test: 'test/sim/applications/transaction-queue.test.ts',
-  },
-  {
-    name: 'oldest-follows-expired-turn',
-    fault: 'gives every turn to a caller that is about to give up, as 1.1.0 did',
-    file: 'client/key-turns.ts',
-    find: 'position = this.isLate',
-    replace: 'position = false',
-    test: 'test/sim/applications/transaction-queue.test.ts',
-  },
-  {
-    name: 'hung-functions-take-turns',
-    fault: 'lets each hung function block its queue for a whole time limit',
-    file: 'client/key-turns.ts',
-    find: 'limitMs - spentMs',
-    replace: 'limitMs',
-    test: 'test/sim/applications/transaction-queue.test.ts',
-  },
-  {
-    name: 'early-run-loses-its-place',
-    fault: 'lets a transaction that runs before its turn commit ahead of those before it',
-    file: 'client/transaction.ts',
-    within: '#runAttempt',
-    find: '!turn?.hasStarted &&',
-    replace: 'turn === undefined &&',
-    test: 'test/client/key-turns.test.ts',
-  },
-  {
     name: 'nested-transaction-deadlocks',
     fault: "queues a transaction behind one that waits for its caller's turn to end",
     file: 'client/key-turns.ts',
@@ -368,30 +313,5 @@ export const callMutants: readonly Mutant[] = [
     find: 'predict(request, items)',
     replace: 'void 0',
     applications: true,
-  },
-  {
-    name: 'renewal-waits-for-backlog',
-    fault: "queues a renewal behind the application's writes, as 0.5.0 did",
-    file: 'client/upkeep-sender.ts',
-    find: "priority: 'urgent'",
-    replace: "priority: 'ordinary'",
-    test: 'test/coordination/backlog.test.ts',
-  },
-  {
-    name: 'lock-overtakes-own-key',
-    fault: 'takes a lock ahead of an earlier write to its key',
-    file: 'client/nodes/pending-calls.ts',
-    within: 'add',
-    find: '|| this.#keyOrder.hasCallsFor(keys)',
-    replace: '',
-    test: 'test/coordination/backlog.test.ts',
-  },
-  {
-    name: 'fence-not-checked',
-    fault: "reads the lock outside its holder's transaction, so that the commit does not check it",
-    file: 'coordination/lock.ts',
-    find: 'transaction.getItem(this.#key)',
-    replace: 'this.#context.client.getItem(this.#key)',
-    test: 'test/coordination/fenced-transaction.test.ts',
   },
 ];

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-/** Bugs in locks, elections, holds and counters. */
+/** Bugs in locks and their queues, elections, holds and counters. */
 export const coordinationMutants: readonly Mutant[] = [
   {
     name: 'first-addition-overtaken',
@@ -12,47 +12,12 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'padded-counter-loses-ttl',
-    fault: 'rewrites a number that the server has padded, and drops its TTL, as 0.4.0 did',
-    file: 'coordination/counter.ts',
-    find: "isNumber = parseCounterText(key, text).suffix === '';",
-    replace: "isNumber = parseCounterText(key, text).suffix === '' && !text?.endsWith(' ');",
-    also: {
-      file: 'coordination/counter.ts',
-      find: 'await client.update(key, (text) => addToText(key, text, step), options)',
-      replace: `await client.transact(async (transaction) => {
-        const text = await transaction.get(key);
-        transaction.set(key, addToText(key, text, step), { keepTtl: !text?.endsWith(' ') });
-        return addToText(key, text, step);
-      })`,
-    },
-    test: 'test/coordination/counter.test.ts',
-  },
-  {
     name: 'addition-repeated-after-timeout',
     fault: 'adds again with an update when the outcome of incr is unknown',
     file: 'coordination/counter.ts',
     find: "error.code === 'REQUEST_REFUSED'",
     replace: "error.code !== 'ACCESS_REFUSED'",
     applications: true,
-  },
-  {
-    name: 'denied-item-not-polled',
-    fault: 'stops polling a held item once its key has been denied, as 0.4.0 did',
-    file: 'coordination/held-items.ts',
-    within: '#poll',
-    find: 'if (half > 0)',
-    replace: 'if (half === 0) for (const held of items) this.#setPolled(held, false); else',
-    test: 'test/coordination/held-items.test.ts',
-  },
-  {
-    name: 'lost-subscription-not-polled',
-    fault: 'does not go back to polling a held item when its subscription ends',
-    file: 'coordination/held-items.ts',
-    within: 'watch',
-    find: 'this.#setPolled(held, !isIntact);',
-    replace: 'if (item !== undefined) this.#setPolled(held, !isIntact);',
-    test: 'test/coordination/held-items.test.ts',
   },
   {
     name: 'overwritten-item-counts-as-held',
@@ -76,15 +41,6 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'renewal-keeps-old-version',
-    fault: 'keeps the old cas unique of an item that a renewal has rewritten',
-    file: 'client/wrappers.ts',
-    within: 'renewItem',
-    find: 'isTouch ? unique : readUniqueOf(client, key, value)',
-    replace: 'unique',
-    test: 'test/client/renewal.test.ts',
-  },
-  {
     name: 'failed-renewal-waits-interval',
     fault: 'waits a whole interval after a failed renewal of a lock, as 0.4.0 did',
     file: 'coordination/lock.ts',
@@ -92,15 +48,6 @@ export const coordinationMutants: readonly Mutant[] = [
     find: 'RETRY_DELAY_MS',
     replace: 'renewalIntervalMs(this.#item.ttlSeconds)',
     applications: true,
-  },
-  {
-    name: 'slow-write-delays-renewal',
-    fault: "counts a lock's renewal interval from the end of a slow write, as 0.4.0 did",
-    file: 'coordination/lock.ts',
-    within: '#startTimers',
-    find: 'at(sentMs + renewalIntervalMs(ttlSeconds),',
-    replace: 'clock.after(renewalIntervalMs(ttlSeconds),',
-    test: 'test/coordination/lock.test.ts',
   },
   {
     name: 'try-lock-ignores-signal',
@@ -199,23 +146,6 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'outage-orphans-lock',
-    fault: 'stops looking for a lock that it may have taken before the outage ends, as 1.0.0-rc.2 did',
-    file: 'coordination/item-writes.ts',
-    find: 'own, isBacklogOrOutage)',
-    replace: 'own, isBacklog)',
-    test: 'test/sim/applications/lock-outage.test.ts',
-  },
-  {
-    name: 'read-overtakes-unknown-add',
-    fault: 'reads a lock back while its add may still take effect, and then waits for its own item, as 0.4.0 did',
-    file: 'coordination/item-writes.ts',
-    within: 'createItem',
-    find: 'repeated = client.add(key, value.toString(), { ttlSeconds });',
-    replace: '',
-    test: 'test/coordination/lock.test.ts',
-  },
-  {
     name: 'failed-release-fails-work',
     fault: 'reports a failed automatic release instead of the outcome of the work, as 0.6.0 did',
     file: 'coordination/release.ts',
@@ -264,11 +194,19 @@ export const coordinationMutants: readonly Mutant[] = [
     applications: true,
   },
   {
-    name: 'read-requests-no-commits',
-    fault: "notifies a follower's first subscriber only with the next heartbeat, as 0.6.0 did",
-    file: 'replica/peers/sender.ts',
-    find: 'this.#commitNotifier.setWantsEveryCommit(message.to, true);',
-    replace: '',
-    test: 'test/replica/peers/sender.test.ts',
+    name: 'refused-waiter-only-reads',
+    fault: 'does not try to take a held lock although it cannot queue, and so gets no open turn',
+    file: 'coordination/turn-wait.ts',
+    find: 'holder !== this.#firstHolder',
+    replace: 'false',
+    fleets: true,
+  },
+  {
+    name: 'meta-poller-starves',
+    fault: 'does not notice clients that poll with meta commands',
+    file: 'server/clients/lock-attempts.ts',
+    find: "request.meta.mode === 'E' || request.meta.has('N')",
+    replace: 'false',
+    fleets: true,
   },
 ];

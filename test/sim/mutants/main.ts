@@ -20,8 +20,9 @@ import { typeErrorsIn } from './type-check.ts';
 
 const HELP = `npm run sim:mutants [-- --only name,name] [--sample N] [--seeds 5000] [--from N] [--jobs J]
 
-Plants each bug in a copy of the source, and verifies that the simulator, or the test or saved finding that the
-mutant names, detects it. An undetected bug means that the simulator lacks a fault or a check.
+Plants each bug in a copy of the source, and verifies that the simulator, or the saved finding that the bug names,
+detects it. Only a bug in src/raft may name a test instead. An undetected bug means that the simulator lacks a fault or
+a check.
 
 The seed that last detected a bug is tried first. Those seeds are only a cache, which Git ignores.`;
 

@@ -7,7 +7,8 @@ export type Mutant = Change & {
   readonly also?: Change;
   /**
    * The unit test that detects the bug if the simulator can't, because simulated clusters rarely or never reach the
-   * state in which the guard matters.
+   * state in which the guard matters. Only a bug that changes src/raft may name one, because those bugs also explain
+   * the algorithm. Elsewhere, it would only prove that the test can fail.
    */
   readonly test?: string;
   /** The name of a file in test/explore/fixed that detects the bug, if generated cases do so too rarely. */

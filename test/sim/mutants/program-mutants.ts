@@ -45,21 +45,4 @@ export const programMutants: readonly Mutant[] = [
     replace: 'true',
     comparison: true,
   },
-  {
-    name: 'large-calls-wait-forever',
-    fault: 'judges a large call by the latest small response, as 1.0.0-rc.2 did',
-    file: 'client/nodes/admission.ts',
-    find: 'Math.min(call.byteLength, this.#meter.provenBytes)',
-    replace: 'call.byteLength',
-    also: { file: 'client/nodes/admission.ts', within: '#recordRate', find: '!this.isLate &&', replace: 'false &&' },
-    test: 'test/client/nodes/admission.test.ts',
-  },
-  {
-    name: 'busy-connection-is-dropped',
-    fault: 'replaces a connection whose urgent calls are all in time, as 1.0.0-rc.1 did',
-    file: 'client/nodes/failover.ts',
-    find: 'if (nowMs > call.deadlineMs)',
-    replace: '',
-    test: 'test/sim/applications/overload.gate.test.ts',
-  },
 ];

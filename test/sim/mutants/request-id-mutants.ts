@@ -5,9 +5,6 @@ const WAITER = 'server/clients/waiting-add.ts';
 const PROGRESS = 'server/clients/read-progress.ts';
 const SOCKET = 'server/clients/socket-reader.ts';
 const BOUND = 'server/clients/arrival-bound.ts';
-const ARRIVAL_TEST = 'test/server/clients/read-progress.test.ts';
-const HTTP_TEST = 'test/server/clients/request-ids.test.ts';
-const TABLE_TEST = 'test/kv/request-records.test.ts';
 
 /** Bugs in the request IDs of HTTP writes. */
 export const requestIdMutants: readonly Mutant[] = [
@@ -92,22 +89,6 @@ export const requestIdMutants: readonly Mutant[] = [
     retries: true,
   },
   {
-    name: 'empty-line-ages-request',
-    fault: 'dates a request by the empty line after the previous one',
-    file: BOUND,
-    find: '+ paddingBytes',
-    replace: '',
-    test: ARRIVAL_TEST,
-  },
-  {
-    name: 'sleeping-waiter-is-renewed',
-    fault: "lets a waiter take a lock after it has slept through its record's life",
-    file: 'server/requests/request-copy.ts',
-    find: 'if (requestRecords.find(this.#block, 0) !== null) return true;',
-    replace: "if ((requestRecords.find(this.#block, 0)?.code ?? 'requestLate') !== 'requestLate') return true;",
-    test: HTTP_TEST,
-  },
-  {
     name: 'waiter-is-never-renewed',
     fault: 'rejects a request as late because it has waited for its lock',
     file: 'server/requests/request-copy.ts',
@@ -138,22 +119,6 @@ export const requestIdMutants: readonly Mutant[] = [
     find: "identity !== null && typeof rejection === 'object'",
     replace: "request.number < 0 && typeof rejection === 'object'",
     retries: true,
-  },
-  {
-    name: 'failed-attempt-ends-wait',
-    fault: "records a waiter's failed attempt",
-    file: 'kv/command-executor.ts',
-    find: 'payload[at + MAY_WAIT_OFFSET] === 1',
-    replace: 'false',
-    test: HTTP_TEST,
-  },
-  {
-    name: 'departed-copy-ends-wait',
-    fault: 'refuses the lock to a client that has moved to another node',
-    file: WAITER,
-    within: '#giveUp',
-    body: "this.#refuse('notStored');",
-    test: HTTP_TEST,
   },
   {
     name: 'only-successes-recorded',
@@ -202,13 +167,5 @@ export const requestIdMutants: readonly Mutant[] = [
     find: 'this.#requestRecords.epoch = chunk.readUInt32LE(at + 4);',
     replace: '',
     retries: true,
-  },
-  {
-    name: 'snapshot-forgets-shares',
-    fault: 'does not count loaded records toward their users',
-    file: 'kv/snapshot.ts',
-    find: 'if (isRecord) this.#requestRecords.onInserted(item);',
-    replace: '',
-    test: TABLE_TEST,
   },
 ];

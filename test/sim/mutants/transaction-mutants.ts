@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-/** Bugs that make a transaction take effect partially or twice, or expose its intermediate state. */
+/** Bugs that make a transaction take effect partially, twice, or despite a failed guard. */
 export const transactionMutants: readonly Mutant[] = [
   {
     name: 'writes-before-last-check',
@@ -30,21 +30,21 @@ export const transactionMutants: readonly Mutant[] = [
     replace: '',
   },
   {
-    name: 'read-in-two-batches',
-    fault: 'proposes the keys of a read in two batches, so a transaction can run between them',
-    file: 'replica/writes/write-path.ts',
-    within: 'propose',
-    find: '&& this.#completions.at(-1) !== completion',
-    replace: '',
-    test: 'test/replica/writes/write-path.test.ts',
+    name: 'failed-guard-does-not-halt',
+    fault: 'applies the writes that were pipelined after a failed guard',
+    file: 'kv/command-executor.ts',
+    within: 'execute',
+    find: "isGuarded && code !== 'committed'",
+    replace: 'false',
+    applications: true,
   },
   {
-    name: 'room-for-each-only',
-    fault: 'accepts a transaction whose commands fit into the store individually, but not together',
-    file: 'kv/transactions.ts',
-    within: '#validate',
-    find: 'growthBytes += this.#classicCommands.preparedGrowthBytes;',
-    replace: 'growthBytes = this.#classicCommands.preparedGrowthBytes;',
-    test: 'test/kv/transactions.test.ts',
+    name: 'guard-ignores-value',
+    fault: 'commits an update whose function saw another value',
+    file: 'kv/guard.ts',
+    within: 'checkGuard',
+    find: 'digestOf(item.stableValue) === expected',
+    replace: "expected !== ''",
+    applications: true,
   },
 ];
