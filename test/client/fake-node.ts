@@ -40,7 +40,7 @@ export async function fakeNode(behave: Behaviour) {
         return;
       }
       if (text === 'session\r\n') {
-        socket.write(text.startsWith('abort') ? 'OK\r\nERROR\r\n' : 'ERROR\r\n');
+        socket.write('ERROR\r\n');
         return;
       }
       requests.push(text);
