@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import {
   API,
   type Checker,
-  NodeBuilderFlags,
   type Signature,
   SignatureKind,
   SymbolFlags,
   type Type,
+  TypeFormatFlags,
   type Symbol as TypeSymbol,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 
 /** The type of each export and member, by a path such as `Client.get`. That of an optional member starts with `?`. */
 export type TypeNames = Readonly<Record<string, string>>;
@@ -31,7 +31,7 @@ export function namesOfTypes(project: string): TypeNames {
     const typeRoots = [join(project, 'node_modules/@types')];
     const compilerOptions = { strict: true, lib: ['es2023'], module: 'nodenext', types: ['node'], typeRoots };
     writeFileSync(config, JSON.stringify({ compilerOptions, files: entries.map(({ file }) => file) }));
-    const { program, checker } = found(api.updateSnapshot({ openProjects: [config] }).getProjects()[0]);
+    const { program, checker } = found(api.createSnapshot({ openProjects: [config] }).getProjects()[0]);
     const symbols = entries.flatMap(({ prefix, file }) =>
       checker
         .getExportsOfModule(found(checker.getSymbolAtLocation(found(program.getSourceFile(file)))))
@@ -121,7 +121,7 @@ class TypeLister {
   }
 
   #print(type: Type): string {
-    return this.#checker.typeToString(type, undefined, NodeBuilderFlags.NoTruncation);
+    return this.#checker.typeToString(type, undefined, TypeFormatFlags.NoTruncation);
   }
 }
 

@@ -45,7 +45,7 @@ const TRANSACTION_LIMITS_REMEDY =
 
 /** Ends the response to a command that the cluster does not offer yet. */
 const UPGRADE_UNFINISHED = 'an upgrade is not finished';
-export const UPGRADE_REMEDY = 'Run `raftkv upgrade finish`.';
+const UPGRADE_REMEDY = 'Run `raftkv upgrade finish`.';
 
 /** The refusals that are due to the request or its item, rather than to a limit that the cluster has reached. */
 const REFUSAL_REASONS: ReadonlyMap<string, ErrorReason> = new Map([
