@@ -80,7 +80,6 @@ export const NOT_ALLOWED_WHILE_SUBSCRIBED = encodeReplyLine(
 export const CANNOT_BE_NUMBERED = encodeReplyLine('CLIENT_ERROR this command can not have a number');
 export const NO_SESSION = encodeReplyLine('CLIENT_ERROR a number needs a session: nothing was changed');
 export const OUT_OF_BOUNDS = encodeReplyLine(texts.OUT_OF_BOUNDS);
-export const BOUNDS_NOT_READY = encodeReplyLine(texts.BOUNDS_NOT_READY);
 export const SESSIONS_NOT_READY = encodeReplyLine(texts.SESSIONS_NOT_READY);
 export const SESSION_ENDED = encodeReplyLine(texts.SESSION_ENDED);
 export const SESSION_MOVED = encodeReplyLine(texts.SESSION_MOVED);

@@ -19,7 +19,6 @@ export const TOO_MANY_USER_SUBSCRIPTIONS = 'SERVER_ERROR too many subscriptions 
 export const TOO_MANY_CONNECTIONS = 'ERROR Too many open connections';
 export const NON_NUMERIC = 'CLIENT_ERROR cannot increment or decrement non-numeric value';
 export const OUT_OF_BOUNDS = 'OUT_OF_BOUNDS';
-export const BOUNDS_NOT_READY = 'SERVER_ERROR bounds need `raftkv upgrade finish`: an upgrade is not finished';
 export const OBJECT_TOO_LARGE = 'SERVER_ERROR object too large for cache';
 export const TRANSACTION_TOO_LARGE = 'CLIENT_ERROR the transaction is too large';
 export const OUT_OF_MEMORY = 'SERVER_ERROR out of memory storing object';

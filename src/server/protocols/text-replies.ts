@@ -72,7 +72,8 @@ const STATUS_LINES: Readonly<Record<Extract<ConnectionReplyStatus, string>, Buff
   retry: replies.READ_TIMED_OUT,
   noSession: replies.NO_SESSION,
   sessionsUnavailable: replies.SESSIONS_NOT_READY,
-  boundsUnavailable: replies.BOUNDS_NOT_READY,
+  // Only HTTP has request IDs.
+  boundsUnavailable: EMPTY_REPLY,
   noTransaction: replies.NO_TRANSACTION,
   notInTransaction: replies.NOT_IN_TRANSACTION,
   transactionTooLarge: replies.TRANSACTION_TOO_LARGE,

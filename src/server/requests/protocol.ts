@@ -86,7 +86,7 @@ export type ExtensionStatus =
   | 'retry'
   | 'noSession'
   | 'sessionsUnavailable'
-  /** The cluster level is too low for a sum with a bound. */
+  /** The record of a request ID says that the cluster level was too low for a sum with a bound. */
   | 'boundsUnavailable'
   | 'noTransaction'
   | 'notInTransaction'
