@@ -15,7 +15,15 @@ import type { Client, Copy, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
-import { clientPrefixOf, closeSignalOf, extendItem, listEntries, listFlags, listKeys } from '../client/wrappers.ts';
+import {
+  clearPrefix,
+  clientPrefixOf,
+  closeSignalOf,
+  extendItem,
+  listEntries,
+  listFlags,
+  listKeys,
+} from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -58,7 +66,7 @@ export const KEYSPACE_RULES: OptionRules<KeyspaceOptions> = { prefix: TEXT_RULE 
 
 /** How much of an overlong key is kept, so that prefix listings still find it. The remainder holds the digest. */
 const TRUNCATED_KEY_BYTES_MAX = 200;
-/** Bounds the number of deletes that `clear` has in flight. */
+/** Bounds the number of deletes that a filtered `clear` has in flight. */
 const DELETE_BATCH_KEYS = 1_000;
 /** Bounds the number of values that it holds in memory to decide on overlong names. */
 const READ_BATCH_KEYS = 100;
@@ -140,11 +148,9 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     async clear(namePrefix, filter) {
       const { head, isTruncated } = keyPrefixOf(namePrefix);
       // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
-      const selectsAll = filter === undefined && !isTruncated && !head.endsWith('*');
+      if (filter === undefined && !isTruncated && !head.endsWith('*')) return clearPrefix(client, head);
       const isSelected: ItemFilter = (name, item) => name.startsWith(namePrefix) && (filter?.(name, item) ?? true);
       await runMultiStep(async (track) => {
-        // This reads no value. But it leaves the items that are being changed, such as the sessions of active users.
-        if (selectsAll) await track(client.deleteAll(head).then((count) => count > 0));
         const batch: string[] = [];
         const flush = () => Promise.all(batch.splice(0).map((key) => track(client.delete(key))));
         for await (const key of selectKeys(head, isSelected)) if (batch.push(key) === DELETE_BATCH_KEYS) await flush();

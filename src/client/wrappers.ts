@@ -21,6 +21,8 @@ const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
+/** Likewise marks the options of a `deleteAll` that also deletes the items that change after it has listed them. */
+const CLEARING = Symbol.for('raftkv.Clearing');
 /**
  * Marks the options of a `follow` that waits for a turn; the number changes with `TurnRequest`. The signal has the mark
  * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
@@ -116,6 +118,16 @@ export function markNewItem(item: NewItem): object {
 
 export function asNewItem(writeOptions: object | undefined): NewItem | undefined {
   return writeOptions && Reflect.get(Object(writeOptions), NEW_ITEM);
+}
+
+/** Unlike `deleteAll`, this leaves no item that is being changed, such as the session of an active user. */
+export async function clearPrefix(client: Client, prefix: string): Promise<void> {
+  const options: object = { [CLEARING]: true };
+  await client.deleteAll(prefix, options);
+}
+
+export function isClearing(deleteAllOptions: unknown): boolean {
+  return Reflect.has(Object(deleteAllOptions), CLEARING);
 }
 
 export function followTurn(client: Client, key: string, turn: TurnRequest, signal: AbortSignal): Promise<Copy> {

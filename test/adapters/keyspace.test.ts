@@ -48,9 +48,9 @@ it.each([0, 60])(
   },
 );
 
-it('clears items that others keep changing', async () => {
+it.each([false, true])('clears items that others keep changing (wrapped: %s)', async (isWrapped) => {
   const { plain } = await newClients('other:');
-  const items = openKeyspace(plain, 'busy:');
+  const items = openKeyspace(isWrapped ? { ...plain } : plain, 'busy:');
   const names = Array.from({ length: 30 }, (_, index) => `${index}`);
   await Promise.all(names.map((name) => items.set(name, '', {})));
   let isCleared = false;
@@ -63,6 +63,14 @@ it('clears items that others keep changing', async () => {
   });
   await writers;
   expect(await entriesOf(items)).toEqual({});
+});
+
+it('finishes clearing while its client drains', async () => {
+  const { plain, prefixed } = await newClients('other:');
+  const items = openKeyspace(prefixed, 'drained:');
+  await items.set('a', 'value', {});
+  await Promise.all([items.clear(''), prefixed.close({ drain: true })]);
+  expect(await plain.get('other:drained:a')).toBeNull();
 });
 
 it('clears items with overlong names without reading them', async () => {

@@ -148,7 +148,7 @@ it('Keyv costs one round trip per call, and a second to iterate or clear', async
   expect(await costOf(() => keyv.clear())).toEqual({ roundTrips: 2, writes: 2 });
 });
 
-it('unstorage costs one round trip per call, and two more to clear', async () => {
+it('unstorage costs one round trip per call, and a second to clear', async () => {
   const { client, costOf } = await newMeteredClient();
   const storage = createStorage({ driver: raftkvDriver({ base: 'unstorage', client }) });
   const items = ['a', 'b', 'c'].map((key) => ({ key, value: 1 }));
@@ -162,5 +162,5 @@ it('unstorage costs one round trip per call, and two more to clear', async () =>
   ];
   for (const read of reads) expect(await costOf(read)).toEqual(READ);
   expect(await costOf(() => storage.removeItem('a'))).toEqual(WRITE);
-  expect(await costOf(() => storage.clear())).toEqual({ roundTrips: 3, writes: 2 });
+  expect(await costOf(() => storage.clear())).toEqual({ roundTrips: 2, writes: 2 });
 });

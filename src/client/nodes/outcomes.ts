@@ -44,7 +44,6 @@ const TRANSACTION_LIMITS_REMEDY =
   'Split the transaction. It can have at most 1000 reads and writes, and about limits.itemBytesMax of data.';
 
 /** Ends the response to a command that the cluster does not offer yet. */
-/** A node of the last release ends its refusal of a bound with this, below level 11. */
 const UPGRADE_UNFINISHED = 'an upgrade is not finished';
 const UPGRADE_REMEDY = 'Run `raftkv upgrade finish`.';
 

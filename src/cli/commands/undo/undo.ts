@@ -36,7 +36,6 @@ import { type Outcomes, printJsonReport, printTextReport } from './report.ts';
 
 export interface UndoOptions extends PlanningOptions {
   readonly apply: boolean;
-  /** Refuse to write outside `--prefix` even in a terminal, without asking. */
   readonly json: boolean;
 }
 
