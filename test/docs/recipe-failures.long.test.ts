@@ -149,7 +149,7 @@ const origin = createServer(({ url }, response) => {
 await once(origin.listen(0, '127.0.0.1'), 'listening');
 const lengthOf = (path) =>
   http('http://127.0.0.1:' + origin.address().port + path).then(({ body }) => body.length, (error) => error.name);
-const invalidator = ${findIn(CACHING_GUIDE, /on another: `(.*?)`/)};
+const invalidator = ${findIn(CACHING_GUIDE, /which throws: `(.*?)`/)};
 `;
 
 it('got logs cache errors, fails no request for them, and exits', async (context) => {
