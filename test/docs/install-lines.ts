@@ -22,7 +22,7 @@ const PINNED = [
   '@fastify/session@11.2.2',
   '@nestjs/cache-manager@12.0.6',
   'cache-manager@8.0.1',
-  'cacheable@3.0.0',
+  'cacheable@4.0.0',
   'fastify@5.12.10',
   'got@16.4.0',
   'keyv@6.3.0',
