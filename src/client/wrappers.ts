@@ -121,7 +121,7 @@ export function asNewItem(writeOptions: object | undefined): NewItem | undefined
 }
 
 /** Unlike `deleteAll`, this leaves no item that is being changed, such as the session of an active user. */
-export async function clearPrefix(client: Client, prefix: string): Promise<void> {
+export async function clearPrefix(client: Pick<RaftkvClient, 'deleteAll'>, prefix: string): Promise<void> {
   const options: object = { [CLEARING]: true };
   await client.deleteAll(prefix, options);
 }
