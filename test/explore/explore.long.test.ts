@@ -1,6 +1,15 @@
 /** Runs `npm run explore` and `npm run findings` in a clone, in which the tests plant bugs and change generators. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -83,6 +92,8 @@ it('a known finding is worse if the client then rejects every call for a minute'
     rmSync(join(clone, file));
     symlinkSync(join(clone, 'old', file), join(clone, file));
   }
+  // Today's source, which the command loads too, now gets the old clock, and imports this from it.
+  appendFileSync(join(clone, 'old/src/base/clock.ts'), 'export { TIMER_MS_MAX };\n');
   const insertAfter = (file: string, anchor: string, code: string) => {
     const path = join(clone, file);
     const source = readFileSync(path, 'utf8');
