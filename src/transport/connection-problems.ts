@@ -1,6 +1,6 @@
 // Formats messages that explain which peers are not connected and why.
 
-import { nodesText, sortedIds } from '../base/format.ts';
+import { nodesText } from '../base/format.ts';
 import type { ConnectionProblem } from './types.ts';
 
 /** A peer that is not connected, with the reason. */
@@ -11,7 +11,7 @@ export const isRefusedAsUnknown = ({ refusal }: ConnectionProblem): boolean => r
 
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function describeMissingPeers(peers: readonly MissingPeer[]): string {
-  const ids = sortedIds(peers.map(({ id }) => id));
+  const ids = peers.map(({ id }) => id);
   return `${nodesText(ids)} ${ids.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
 }
 

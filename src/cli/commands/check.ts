@@ -1,4 +1,4 @@
-import { nodesText } from '../../base/format.ts';
+import { nodesText, sortedIds } from '../../base/format.ts';
 import type { CheckBody } from '../../server/admin/members.ts';
 import { connectMembersClient, type MemberOptions } from '../admin/members-access.ts';
 import { formatTable, print } from '../terminal/output.ts';
@@ -32,7 +32,7 @@ function summarizeCheck(body: CheckBody): string {
   if (allDigestsMatch(body)) return 'All replicas hold the same state.';
   const differing = nodes.filter(({ differs }) => differs).map(({ id }) => id);
   if (differing.length > 0 && digest === '')
-    return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters agrees, so the correct state is unknown.`;
+    return `The states of nodes ${sortedIds(differing).join(', ')} differ, and no majority of the voters agrees, so the correct state is unknown.`;
   const guide = 'see docs/guides/troubleshooting.md, "Replicas have diverged"';
   if (differing.length === 1)
     return `The state of ${nodesText(differing)} differs from that of the majority. It takes itself out of service; ${guide}.`;

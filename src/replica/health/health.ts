@@ -2,7 +2,7 @@
 // describes them for the log and the status report.
 
 import { type Cause, causeOf, firstCause } from '../../base/cause.ts';
-import { nodesText, sortedIds } from '../../base/format.ts';
+import { nodesText } from '../../base/format.ts';
 import { baseLevel } from '../../base/versions.ts';
 import { findMemberDetail, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -132,7 +132,7 @@ export class HealthReporter extends Component {
     const { id: self, eligibility, configurations } = this.core;
     if (eligibility.lifecycle !== 'recovering' || configurations.current.voters.length > 0) return '';
     const lost = this.#connectedPeers.nodesWithDataLoss();
-    const listed = sortedIds(this.context.initial.nodes.map(({ id }) => id));
+    const listed = this.context.initial.nodes.map(({ id }) => id);
     return lost.size > 0 && listed.every((id) => id === self || lost.has(id)) ? lostQuorumText(listed, listed) : '';
   }
 
