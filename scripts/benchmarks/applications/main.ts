@@ -8,7 +8,7 @@ import { percentile, residentBytes } from '../../../test/support/stored-data.ts'
 import { MIB } from '../benchmark.ts';
 import { formatRates, formatReport, type Settings } from '../compare/report.ts';
 import { measureInTurns } from '../compare/rounds.ts';
-import { COUNTER, type Operations, PATTERNS, type Pattern, type Store, VALUE } from './patterns.ts';
+import { COUNTER, COUNTER_START, type Operations, PATTERNS, type Pattern, type Store, VALUE } from './patterns.ts';
 import { startRaftkvStore } from './raftkv.ts';
 import { startRedisStores } from './redis.ts';
 
@@ -30,7 +30,7 @@ function clientAt({ clients }: Store, index: number): Operations {
 
 /** `round` selects the first caller's client, so that a single caller does not depend on where the leader is. */
 async function measure(store: Store, pattern: Pattern, round: number): Promise<Round> {
-  await clientAt(store, round).set(COUNTER, '0');
+  await clientAt(store, round).set(COUNTER, `${COUNTER_START}`);
   const latenciesMs: number[] = [];
   const startMs = performance.now();
   const endMs = startMs + settings.seconds * 1000;
@@ -45,7 +45,7 @@ async function measure(store: Store, pattern: Pattern, round: number): Promise<R
     Array.from({ length: pattern.callers }, (_, i) => runCaller(clientAt(store, round + i), `item:${i}`)),
   );
   const perSecond = (1000 * latenciesMs.length) / (performance.now() - startMs);
-  const count = Number(await clientAt(store, round).get(COUNTER));
+  const count = Math.abs(Number(await clientAt(store, round).get(COUNTER)) - COUNTER_START);
   if (pattern.counts) equal(count, latenciesMs.length, `${store.name} counted ${count} of ${latenciesMs.length} calls`);
   return { perSecond, latenciesMs };
 }

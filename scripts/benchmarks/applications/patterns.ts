@@ -1,4 +1,5 @@
 /** The rows of the table, and what they need from each store's client. */
+import { randomUUID } from 'node:crypto';
 
 export interface Operations {
   get(key: string): Promise<string | null>;
@@ -8,6 +9,8 @@ export interface Operations {
   order(key: string, value: string, counter: string): Promise<unknown>;
   /** Like `order`, but fails instead of taking the counter beyond `STOCK`. */
   sell(key: string, value: string, counter: string): Promise<unknown>;
+  /** Takes 1 from `account`, unless `id` has been charged. Fails below 0, and reads the balance. */
+  charge(account: string, id: string): Promise<unknown>;
   update(key: string, change: (value: string | null) => string): Promise<unknown>;
   lockAndRelease(key: string): Promise<unknown>;
 }
@@ -23,7 +26,7 @@ export interface Pattern {
   readonly label: string;
   /** Concurrent callers, each of which waits for its result before calling again. */
   readonly callers: number;
-  /** Whether each call adds 1 to `COUNTER`, which is then verified. */
+  /** Whether each call changes `COUNTER` by 1, which is then verified. */
   readonly counts?: boolean;
   /** No other caller uses `key`. */
   readonly call: (client: Operations, key: string) => Promise<unknown>;
@@ -34,8 +37,11 @@ export const CLIENTS = 8;
 export const COUNTER = 'counter';
 export const VALUE = 'x'.repeat(100);
 export const LOCK_TTL_SECONDS = 10;
-/** Lasts for any round. */
+/** Outlasts the run, so that no row pays for the expiry of another's markers. */
+export const MARKER_TTL_SECONDS = 3600;
 export const STOCK = 1_000_000_000;
+/** No round gets from here to 0 or to `STOCK`. */
+export const COUNTER_START = STOCK / 2;
 
 const addOne = (value: string | null) => `${Number(value) + 1}`;
 
@@ -47,6 +53,7 @@ export const PATTERNS: readonly Pattern[] = [
   { label: '`incr` of one key', callers: 64, counts: true, call: (client) => client.incr(COUNTER) },
   { label: 'Orders', callers: 64, counts: true, call: (client, key) => client.order(key, VALUE, COUNTER) },
   { label: 'Selling one product', callers: 64, counts: true, call: (client, key) => client.sell(key, VALUE, COUNTER) },
+  { label: 'Charging one account', callers: 64, counts: true, call: (client) => client.charge(COUNTER, randomUUID()) },
   { label: '`update` of one key', callers: 64, counts: true, call: (client) => client.update(COUNTER, addOne) },
   { label: 'Separate locks', callers: 64, call: (client, key) => client.lockAndRelease(`lock:${key}`) },
   { label: 'One lock', callers: 16, call: (client) => client.lockAndRelease('lock') },

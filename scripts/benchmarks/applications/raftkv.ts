@@ -1,9 +1,19 @@
 import type * as Library from '../../../src/library/main.ts';
 import { HOST } from '../compare/processes.ts';
 import { startRaftkv } from '../compare/systems.ts';
-import { CLIENTS, LOCK_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
+import { CLIENTS, LOCK_TTL_SECONDS, MARKER_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
+
+interface Recipes {
+  charge(
+    store: Library.RaftkvClient,
+    account: string,
+    amount: number,
+    options: { id: string; ttlSeconds: number },
+  ): Promise<unknown>;
+}
 
 const { connect, lock }: typeof Library = await import(new URL('../../../dist/library.js', import.meta.url).href);
+const { charge }: Recipes = await import(new URL('../../../examples/recipes.js', import.meta.url).href);
 
 export async function startRaftkvStore(): Promise<Store> {
   const { name, version, pids, native } = await startRaftkv();
@@ -28,6 +38,7 @@ function operationsOf(client: Library.RaftkvClient): Operations {
         transaction.set(key, value);
         transaction.sum(counter, 1, { max: STOCK });
       }),
+    charge: (account, id) => charge(client, account, 1, { id, ttlSeconds: MARKER_TTL_SECONDS }),
     update: (key, change) => client.update(key, change),
     lockAndRelease: async (key) => (await lock(client, key, { ttlSeconds: LOCK_TTL_SECONDS })).release(),
   };

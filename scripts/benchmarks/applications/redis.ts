@@ -5,7 +5,7 @@ import { Redis } from 'ioredis';
 import { until } from '../../../test/support/cluster.ts';
 import { freePorts, HOST, run } from '../compare/processes.ts';
 import { startRedisServer } from '../compare/systems.ts';
-import { CLIENTS, LOCK_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
+import { CLIENTS, LOCK_TTL_SECONDS, MARKER_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
 
 /** Scripts, because WATCH does not work on a connection that several callers share. */
 const SET_IF_EQUAL = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('SET', KEYS[1], ARGV[2])";
@@ -13,6 +13,10 @@ const DELETE_IF_EQUAL = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.
 const SELL = `if tonumber(redis.call('GET', KEYS[2])) >= ${STOCK} then return redis.error_reply('sold out') end
   redis.call('SET', KEYS[1], ARGV[1])
   return redis.call('INCR', KEYS[2])`;
+const CHARGE = `if redis.call('EXISTS', KEYS[2]) == 1 then return redis.call('GET', KEYS[1]) end
+  if tonumber(redis.call('GET', KEYS[1])) < 1 then return redis.error_reply('no credit') end
+  redis.call('SET', KEYS[2], 1, 'EX', ${MARKER_TTL_SECONDS})
+  return redis.call('DECR', KEYS[1])`;
 /** Redis has no queue for a lock, so waiters poll. */
 const LOCK_RETRY_MS = 5;
 const WAITAOF_VERSION_MIN = '7.2';
@@ -79,6 +83,7 @@ function operationsOf(redis: Redis, untilReplicated: (() => Promise<unknown>) | 
     incr: (key) => redis.incr(key).then(untilReplicated),
     order: (key, value, counter) => redis.multi().set(key, value).incr(counter).exec().then(untilReplicated),
     sell: (key, value, counter) => redis.eval(SELL, 2, key, counter, value).then(untilReplicated),
+    charge: (account, id) => redis.eval(CHARGE, 2, account, `charged:${id}`).then(untilReplicated),
     async update(key, change) {
       for (;;) {
         const value = await redis.get(key);
