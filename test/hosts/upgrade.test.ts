@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { readVersion } from '../../src/base/package.ts';
 import { highestSupportedLevel } from '../../src/base/versions.ts';
+import { LAST_RELEASE } from '../support/releases.ts';
 import {
   blocksOf,
   connectApplication,
@@ -50,7 +51,7 @@ describe('an operator of the previous release', () => {
 
   it('neither finishes the upgrade nor replaces the backup by repeating the first step', async () => {
     await expect(operate(preparation)).rejects.toThrow('FILE_EXISTS');
-    expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: 11 } }));
+    expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: LAST_RELEASE.level } }));
   });
 
   it('rolls back with push.sh', async () => {
