@@ -166,7 +166,10 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   }
 
   #propose(level: number): void {
-    if (!this.#levelEntry.isPending) this.#levelEntry.append({ kind: 'raiseLevel', level });
+    if (this.#levelEntry.isPending) return;
+    this.#levelEntry.append({ kind: 'raiseLevel', level });
+    // The entry has no timestamp, so only this line tells an operator when rolling back stopped being possible.
+    if (this.#levelEntry.isPending) this.context.logger.info({}, `raising the cluster level to ${level}`);
   }
 }
 

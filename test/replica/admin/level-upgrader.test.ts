@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { silentLogger } from '../../../src/base/logger.ts';
 import { supportedVersions } from '../../../src/base/versions.ts';
 import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
 import { LevelUpgrader } from '../../../src/replica/admin/level-upgrader.ts';
@@ -14,8 +15,8 @@ const levelsOf = (cluster: Cluster) => cluster.ids.map((id) => cluster.replica(i
 const nextOf = (cluster: Cluster) => cluster.replica(cluster.leader()).status().nextLevel;
 
 /** A cluster in which node 3 runs an older version. */
-async function startMixed(): Promise<Cluster> {
-  const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
+async function startMixed(logger = silentLogger): Promise<Cluster> {
+  const cluster = Cluster.empty({ logger, limits: { levelDelayMs: DELAY_MS } });
   cluster.network.protocolMax.set(3, 5);
   for (const id of cluster.ids) await cluster.startEmpty(id);
   await cluster.run(3 * ELECTION_MS);
@@ -53,6 +54,18 @@ describe('the cluster level', () => {
     expect(levelsOf(cluster)).toEqual([4, 4, 4]);
     await cluster.run(DELAY_MS);
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
+  });
+
+  it('is logged once when it rises by itself, and not again when a node replays its log', async () => {
+    const info = vi.fn();
+    const cluster = await startMixed({ ...silentLogger, info });
+    const raises = () => info.mock.calls.filter(([, message]) => message === 'raising the cluster level to 6');
+    await upgrade(cluster, 3);
+    expect(raises()).toHaveLength(0);
+    await cluster.run(DELAY_MS);
+    expect(raises()).toHaveLength(1);
+    await upgrade(cluster, 3);
+    expect(raises()).toHaveLength(1);
   });
 
   it('does not restart its delay when the leader changes', async () => {
