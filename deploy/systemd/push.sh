@@ -54,13 +54,20 @@ interrupted=130
 # By default, ssh waits minutes for a silent host, during which the later hosts keep honoring a revoked password.
 # An open connection fails after three such intervals.
 silence_seconds=5
+# Three of these outlast the two minutes that sshd allows for a login.
+slow_login_seconds=45
 
-# remote HOST [OPTION...] COMMAND: runs ssh. The limits also apply while logging in, so a host gets none if
-# ~/.ssh/config gives it a ConnectTimeout, as for a second factor, or a proxy, which may prompt for a password.
+# remote HOST [OPTION...] COMMAND: runs ssh. The limits also apply while logging in, which can be slow if ~/.ssh/config
+# gives the host a ConnectTimeout, as for a second factor, or a proxy, which may prompt for a password.
 remote() {
-  limits=
-  ssh -G "$1" </dev/null 2>/dev/null | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )' ||
+  settings=$(ssh -G "$1" </dev/null 2>/dev/null) || :
+  if ! echo "$settings" | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )'; then
     limits="-o ServerAliveInterval=$silence_seconds -o ConnectTimeout=$silence_seconds"
+  elif echo "$settings" | grep -q '^serveraliveinterval [1-9]'; then
+    limits=
+  else
+    limits="-o ServerAliveInterval=$slow_login_seconds"
+  fi
   ssh $limits "$@"
 }
 
