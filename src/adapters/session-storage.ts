@@ -252,7 +252,9 @@ export function openSessions(client: Client, options: SessionStoreOptions) {
       if (!data || !read.item) return null;
       if (hasEnded(data)) {
         // This request may be a logout, which will not find the session. A slow request must not undo that.
-        await queue.save(id, async (stored) => (stored && hasEnded(await parse(stored)) ? DELETION : null));
+        const deleteIfEnded = async (stored: Stored | null) =>
+          stored && hasEnded(await parse(stored)) ? DELETION : null;
+        await queue.save(id, deleteIfEnded).catch(allowReadOnlyUser);
         return null;
       }
       const dated = Object.assign(read, { endMs: itemEndMsOf(data, read.item) });
@@ -334,6 +336,11 @@ function isFromLoad(data: SessionData): boolean {
 /** Undefined if the session was stored by express-session, or by an older `@fastify/session`. */
 function generationOf(data: SessionData): unknown {
   return Reflect.get(data, '__fastifySessionMetadata')?.generation;
+}
+
+/** A user who may only read sessions cannot be logging anyone out. */
+function allowReadOnlyUser(error: unknown): void {
+  if (!(error instanceof RaftkvError && error.code === 'ACCESS_REFUSED')) throw error;
 }
 
 function isFastify(data: SessionData): boolean {

@@ -628,6 +628,20 @@ it('saves with compareAndSet only while the session has the expected generation'
   expect(await store.ids()).toEqual([]);
 });
 
+it('finds no Fastify session past its date for a user who may only read, but reports an outage', async () => {
+  const { client, store } = await newStore();
+  const ended = dataOf(-1_000, { __fastifySessionMetadata: { generation: 'a' } });
+  // A slow request has made the item outlast its session.
+  const cookie = { ...JSON.parse(JSON.stringify(ended.cookie)), originalMaxAge: 60_000 };
+  await client.setJson('session:id', { ...ended, cookie }, { ttlSeconds: 60 });
+  const transact = vi.spyOn(client, 'transact');
+  transact.mockRejectedValueOnce(new RaftkvError('NOT_DONE', 'no quorum'));
+  await expect(store.get('id')).rejects.toMatchObject({ code: 'NOT_DONE' });
+  transact.mockRejectedValueOnce(new RaftkvError('ACCESS_REFUSED', 'permission denied'));
+  expect(await store.get('id')).toBeNull();
+  expect(transact).toHaveBeenCalledTimes(2);
+});
+
 it('applies concurrent compareAndSet calls in order, and fails them together in an outage', async () => {
   const client = await newLibraryClient();
   const parse = vi.fn(JSON.parse);
