@@ -8,6 +8,7 @@
  */
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
+import { PAGE_ITEMS_MAX } from './listing.ts';
 import type { Failure } from './nodes/outcomes.ts';
 import type { TurnRequest } from './nodes/shared-connection.ts';
 
@@ -17,19 +18,22 @@ const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 const INTERNALS = Symbol.for('raftkv.ClientInternals.6');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
+const OWN_DELETE_ALL = Symbol.for('raftkv.OwnDeleteAll');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
-/** Likewise marks the options of a `deleteAll` that also deletes the items that change after it has listed them. */
+/** Marks the options of a `deleteAll` that also deletes the items that change after it has listed them. */
 const CLEARING = Symbol.for('raftkv.Clearing');
 /**
  * Marks the options of a `follow` that waits for a turn; the number changes with `TurnRequest`. The signal has the mark
  * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
  */
 const TURN = Symbol.for('raftkv.Turn.2');
-/** A wrapper's `list` returns that many values at once, whatever their size: 32 MiB if each has a mebibyte. */
-const WRAPPER_PAGE_ITEMS = 32;
+/** A wrapper's `list` returns all its values at once. A page has this size if each is as large as the largest so far. */
+const WRAPPER_PAGE_BYTES = 32 * 2 ** 20;
+/** No size is known yet, so this allows for values of a mebibyte, the default limit. */
+const WRAPPER_FIRST_PAGE_ITEMS = 32;
 
 /** Takes the place of such a `cas` once it has reached the client. */
 type RenewalMark = (touch: (holder: Holder | undefined) => Promise<boolean>) => Promise<boolean>;
@@ -95,6 +99,7 @@ export function markOriginal(client: RaftkvClient, internals: ClientInternals): 
     // Enumerable, because `{ ...client }` has the client's events and connections.
     [EMIT_ERROR]: { value: internals.emitError, configurable: true, enumerable: true },
     [FIND_OUTAGE]: { value: internals.findOutage, configurable: true, enumerable: true },
+    [OWN_DELETE_ALL]: { value: client.deleteAll, configurable: true, enumerable: true },
   });
 }
 
@@ -120,10 +125,14 @@ export function asNewItem(writeOptions: object | undefined): NewItem | undefined
   return writeOptions && Reflect.get(Object(writeOptions), NEW_ITEM);
 }
 
-/** Unlike `deleteAll`, this leaves no item that is being changed, such as the session of an active user. */
+/**
+ * Unlike `deleteAll`, this leaves no item that is being changed, such as the session of an active user. A wrapper that
+ * replaces `deleteAll` gets only the prefix, because its second parameter may mean anything.
+ */
 export async function clearPrefix(client: Pick<RaftkvClient, 'deleteAll'>, prefix: string): Promise<void> {
   const options: object = { [CLEARING]: true };
-  await client.deleteAll(prefix, options);
+  if (Reflect.get(client, OWN_DELETE_ALL) === client.deleteAll) await client.deleteAll(prefix, options);
+  else await client.deleteAll(prefix);
 }
 
 export function isClearing(deleteAllOptions: unknown): boolean {
@@ -180,8 +189,10 @@ export function clientPrefixOf(client: Client): string {
 
 export async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
   if (isOriginal(client)) return yield* client.entries(keyPrefix);
-  const limit = WRAPPER_PAGE_ITEMS;
-  for (let page = await client.list(keyPrefix, { limit }); page.size > 0; ) {
+  let largestBytes = 1;
+  for (let page = await client.list(keyPrefix, { limit: WRAPPER_FIRST_PAGE_ITEMS }); page.size > 0; ) {
+    for (const { value } of page.values()) largestBytes = Math.max(largestBytes, value.length);
+    const limit = Math.min(PAGE_ITEMS_MAX, Math.ceil(WRAPPER_PAGE_BYTES / largestBytes));
     yield* page;
     page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '', limit });
   }

@@ -65,6 +65,30 @@ it.each([false, true])('clears items that others keep changing (wrapped: %s)', a
   expect(await entriesOf(items)).toEqual({});
 });
 
+it("passes only the prefix to a wrapper's deleteAll", async () => {
+  const { plain } = await newClients('other:');
+  const { signal } = new AbortController();
+  const wrapper: Client = { ...plain, deleteAll: (...args) => plain.deleteAll(...args, { signal }) };
+  const items = openKeyspace(wrapper, 'wrapped:');
+  await items.set('a', 'value', {});
+  await items.clear('');
+  expect(await entriesOf(items)).toEqual({});
+});
+
+it.each([
+  { valueBytes: 100, laterLimit: 1000 },
+  { valueBytes: 512 * 1024, laterLimit: 64 },
+])('lists $laterLimit values of $valueBytes bytes per call through a wrapper', async ({ valueBytes, laterLimit }) => {
+  const { plain } = await newClients('other:');
+  const list = vi.fn(plain.list);
+  const items = openKeyspace({ ...plain, list }, 'paged:');
+  // The largest value is in the first page, and still counts for the third.
+  await items.set('a', 'x'.repeat(valueBytes), {});
+  await Promise.all(Array.from({ length: 40 }, (_, index) => items.set(`b${index}`, 'x', {})));
+  expect(Object.keys(await entriesOf(items))).toHaveLength(41);
+  expect(list.mock.calls.map(([, options]) => options?.limit)).toEqual([32, laterLimit, laterLimit]);
+});
+
 it('finishes clearing while its client drains', async () => {
   const { plain, prefixed } = await newClients('other:');
   const items = openKeyspace(prefixed, 'drained:');
