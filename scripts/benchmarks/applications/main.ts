@@ -8,7 +8,16 @@ import { percentile, residentBytes } from '../../../test/support/stored-data.ts'
 import { MIB } from '../benchmark.ts';
 import { formatRates, formatReport, type Settings } from '../compare/report.ts';
 import { measureInTurns } from '../compare/rounds.ts';
-import { COUNTER, COUNTER_START, type Operations, PATTERNS, type Pattern, type Store, VALUE } from './patterns.ts';
+import {
+  CHARGING,
+  COUNTER,
+  COUNTER_START,
+  type Operations,
+  PATTERNS,
+  type Pattern,
+  type Store,
+  VALUE,
+} from './patterns.ts';
 import { startRaftkvStore } from './raftkv.ts';
 import { startRedisStores } from './redis.ts';
 
@@ -69,7 +78,7 @@ for (const store of stores) for (const pattern of PATTERNS) await measure(store,
 const rows: string[][] = [];
 for (const pattern of PATTERNS) rows.push(await measureRow(stores, pattern));
 const memory = stores.map(({ pids }) => `${Math.round(Math.max(...pids.map(residentBytes)) / MIB)} MiB`);
-rows.push(['Resident memory of the largest node, at the end', ...memory]);
+rows.push(await measureRow(stores, CHARGING), ['Resident memory of the largest node, before charging', ...memory]);
 console.log(formatReport('Operations per second, and p99', stores, rows, settings));
 // The servers would keep the event loop alive. Exiting stops them.
 process.exit();

@@ -37,7 +37,7 @@ export const CLIENTS = 8;
 export const COUNTER = 'counter';
 export const VALUE = 'x'.repeat(100);
 export const LOCK_TTL_SECONDS = 10;
-/** Outlasts the run, so that no row pays for the expiry of another's markers. */
+/** Outlasts the run, so that no round pays for the expiry of another's markers. */
 export const MARKER_TTL_SECONDS = 3600;
 export const STOCK = 1_000_000_000;
 /** No round gets from here to 0 or to `STOCK`. */
@@ -53,8 +53,15 @@ export const PATTERNS: readonly Pattern[] = [
   { label: '`incr` of one key', callers: 64, counts: true, call: (client) => client.incr(COUNTER) },
   { label: 'Orders', callers: 64, counts: true, call: (client, key) => client.order(key, VALUE, COUNTER) },
   { label: 'Selling one product', callers: 64, counts: true, call: (client, key) => client.sell(key, VALUE, COUNTER) },
-  { label: 'Charging one account', callers: 64, counts: true, call: (client) => client.charge(COUNTER, randomUUID()) },
   { label: '`update` of one key', callers: 64, counts: true, call: (client) => client.update(COUNTER, addOne) },
   { label: 'Separate locks', callers: 64, call: (client, key) => client.lockAndRelease(`lock:${key}`) },
   { label: 'One lock', callers: 16, call: (client) => client.lockAndRelease('lock') },
 ];
+
+/** Runs after memory has been measured, because each call leaves a marker, and a faster store would hold more of them. */
+export const CHARGING: Pattern = {
+  label: 'Charging one account once',
+  callers: 64,
+  counts: true,
+  call: (client) => client.charge(COUNTER, randomUUID()),
+};
