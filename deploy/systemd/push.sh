@@ -60,14 +60,9 @@ slow_login_seconds=45
 # remote HOST [OPTION...] COMMAND: runs ssh. The limits also apply while logging in, which can be slow if ~/.ssh/config
 # gives the host a ConnectTimeout, as for a second factor, or a proxy, which may prompt for a password.
 remote() {
-  settings=$(ssh -G "$1" </dev/null 2>/dev/null) || :
-  if ! echo "$settings" | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )'; then
+  limits="-o ServerAliveInterval=$slow_login_seconds"
+  ssh -G "$1" </dev/null 2>/dev/null | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )' ||
     limits="-o ServerAliveInterval=$silence_seconds -o ConnectTimeout=$silence_seconds"
-  elif echo "$settings" | grep -q '^serveraliveinterval [1-9]'; then
-    limits=
-  else
-    limits="-o ServerAliveInterval=$slow_login_seconds"
-  fi
   ssh $limits "$@"
 }
 
