@@ -42,7 +42,7 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
     throw new RaftkvError(
       'BACKUP_INVALID',
       `${file === STANDARD_STREAM_ARGUMENT ? 'standard input' : printable(file)} is not a raftkv backup: it does not start with a backup's header`,
-      'If it is compressed or encrypted, unpack it first. If `raftkv snapshot save` wrote it as it is, it is damaged, so use another backup.',
+      'If it is compressed or encrypted, unpack it first. Otherwise, it is damaged or is another kind of file, so use another backup from `raftkv snapshot save`.',
     );
   }
 }
