@@ -6,6 +6,7 @@ import {
   type History,
   type HistoryPoint,
   hideMinorityRequests,
+  isObserved,
   type Outage,
   quantilesOf,
 } from './history.ts';
@@ -74,7 +75,7 @@ function toOutages({ outages }: ReportedHistory, steps: readonly HistoryStep[], 
 /** Adds points for the periods that the page did not observe live. */
 export function backfillHistory(history: History, pasts: HistoriesByNode, voters: ClusterView['voters']): History {
   if (pasts.size === 0) return history;
-  const observed = history.points.filter((point) => !point.isBackfilled && point.reporters.length > 0);
+  const observed = history.points.filter(isObserved);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
   const stepMs = Math.max(...[...pasts.values()].map((backfilled) => backfilled.stepMs));
   const backfilled: HistoryPoint[] = [];

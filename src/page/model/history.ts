@@ -89,8 +89,12 @@ export function recordView(history: History, view: ClusterView): History {
   const last = history.points.at(-1);
   // Start over if the node's clock jumped backward. A small correction only delays the next point.
   if (last !== undefined && last.atMs - view.atMs > CHART_GAP_THRESHOLD_MS) return recordView(EMPTY_HISTORY, view);
-  if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS)
-    return history.isAfterGap ? history : addUnreachableToLastPoint(history, last, unreachableIds(view));
+  if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS) {
+    const unreachable = unreachableIds(view);
+    if (history.isAfterGap || unreachable.length === 0) return history;
+    // Any other point covers no time, or may be replaced by a backfill, so the outage gets a point of its own.
+    if (isObserved(last) || view.atMs <= last.atMs) return addUnreachableToLastPoint(history, last, unreachable);
+  }
   const current = updateBaselines(view, history.baselines);
   const gap = last !== undefined && view.atMs - last.atMs > CHART_GAP_THRESHOLD_MS ? [gapPoint(last.atMs + 1)] : [];
   const known = history.points.filter(({ atMs }) => atMs >= view.atMs - HISTORY_WINDOW_MS);
@@ -105,6 +109,11 @@ export function recordView(history: History, view: ClusterView): History {
     restarts: restarts.filter(({ toMs }) => toMs >= view.atMs - HISTORY_WINDOW_MS),
     isAfterGap,
   };
+}
+
+/** Whether the point covers a period that this page has watched live. */
+export function isObserved({ isBackfilled, reporters }: HistoryPoint): boolean {
+  return !isBackfilled && reporters.length > 0;
 }
 
 function unreachableIds(view: ClusterView): number[] {

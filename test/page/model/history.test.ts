@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { EMPTY_HISTORY, HISTORY_WINDOW_MS, type History, recordView } from '../../../src/page/model/history.ts';
+import { findOutages } from '../../../src/page/model/leadership.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { type TestNode, viewWith } from '../views.ts';
@@ -135,4 +136,11 @@ it('records the downtime of the watched node once it has restarted', () => {
     viewWith({ atMs }, [{ sample: sampleWith({ uptimeSeconds }) }]);
   const views = [viewAt(1_000, 60), viewAt(3_000, 1), viewAt(4_000, 2)];
   expect(views.reduce(recordView, EMPTY_HISTORY).points.map(({ away }) => away)).toEqual([[], [1], []]);
+});
+
+it('records a short outage that begins right after the page was opened', () => {
+  const viewOfTwo = (atMs: number, reachable: boolean) =>
+    viewAt(atMs, [{ sample: sampleWith() }, { sample: sampleWith(), reachable }]);
+  const { points } = historyOf(viewOfTwo(1_000, true), viewOfTwo(1_400, false), viewOfTwo(2_400, true));
+  expect(findOutages(points)).toEqual([{ fromMs: 1_000, toMs: 1_400, nodes: [2] }]);
 });
