@@ -30,7 +30,7 @@ const CLEARING = Symbol.for('raftkv.Clearing');
  * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
  */
 const TURN = Symbol.for('raftkv.Turn.2');
-/** A wrapper's `list` returns all its values at once. A page has this size if each is as large as the largest so far. */
+/** A wrapper's `list` returns a whole page at once. Pages aim for this size, judging by the largest value so far. */
 const WRAPPER_PAGE_BYTES = 32 * 2 ** 20;
 /** No size is known yet, so this allows for values of a mebibyte, the default limit. */
 const WRAPPER_FIRST_PAGE_ITEMS = 32;

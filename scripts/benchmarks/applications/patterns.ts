@@ -58,7 +58,7 @@ export const PATTERNS: readonly Pattern[] = [
   { label: 'One lock', callers: 16, call: (client) => client.lockAndRelease('lock') },
 ];
 
-/** Runs after memory has been measured, because each call leaves a marker, and a faster store would hold more of them. */
+/** Runs after memory is measured, because each call leaves a marker, and a faster store would hold more of them. */
 export const CHARGING: Pattern = {
   label: 'Charging one account once',
   callers: 64,
