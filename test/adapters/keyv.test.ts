@@ -256,10 +256,11 @@ it('clears without transferring the values', async () => {
 
 it('clears through a wrapped client in pages, the first of which has at most 32 values', async () => {
   const client = await newLibraryClient();
-  const pageSizes: number[] = [];
-  const list: typeof client.list = async (...args) => {
-    const page = await client.list(...args);
-    pageSizes.push(page.size);
+  // `clear` lists two prefixes at once, whose pages arrive in any order.
+  const firstPageSizes: Record<string, number> = {};
+  const list: typeof client.list = async (prefix, options) => {
+    const page = await client.list(prefix, options);
+    firstPageSizes[prefix] ??= page.size;
     return page;
   };
   const open = (namespace: string) =>
@@ -269,5 +270,5 @@ it('clears through a wrapped client in pages, the first of which has at most 32 
   await carts.set('1', 'tea');
   await users.clear();
   expect([...(await client.list('')).keys()]).toEqual(['keyv:users:carts:1']);
-  expect(pageSizes[0]).toBe(32);
+  expect(firstPageSizes).toEqual({ 'keyv:users:': 32, 'keyv:%/users::': 0 });
 });
