@@ -12,7 +12,7 @@ let other: number;
 afterEach(() => cluster?.stop());
 showLogOfFailure(() => cluster);
 beforeEach(async () => {
-  // The long timeout keeps the leader in place while it is the only node that runs.
+  // The long timeout keeps the leader in place: a new one would not know what the follower had acknowledged.
   cluster = await startCluster({ settings: { electionTimeoutMs: 3_000 } });
   leader = await cluster.leader();
   [follower = 0, other = 0] = await cluster.followers();
@@ -34,9 +34,12 @@ it('repairs a follower that starts from an old copy, so that its writes survive 
   cpSync(directory, copy, { recursive: true });
   await cluster.start(follower);
   await cluster.caughtUp();
-  // Only the leader and the follower get these writes.
+  // These writes need the follower's acknowledgment.
   await cluster.kill(other);
-  const items = await write('key');
+  const lost = await write('lost');
+  // The leader keeps its majority, however long the follower takes to restart.
+  await cluster.start(other);
+  await cluster.caughtUp();
   await cluster.kill(follower);
   rmSync(directory, { recursive: true });
   renameSync(copy, directory);
@@ -45,6 +48,9 @@ it('repairs a follower that starts from an old copy, so that its writes survive 
   await until('the warning', async () => warnings()[0]);
   expect(warnings().map((line) => JSON.parse(line))).toMatchObject([{ level: 'warn', node: leader, peer: follower }]);
 
+  // Only the follower can win the next election, so the writes must be in its log.
+  await cluster.kill(other);
+  const items = new Map([...lost, ...(await write('later'))]);
   await cluster.kill(leader);
   await cluster.start(other);
   await cluster.serving(other);
