@@ -20,6 +20,7 @@ export const RELEASES = [
   { version: '1.3.4', commit: 'f134cc56', level: 10 },
   { version: '2.0.0', commit: '74ccf217', level: 10 },
   { version: '3.0.0', commit: '3a0eb4cd', level: 11 },
+  { version: '4.0.0', commit: '46a0af64', level: 12 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
