@@ -15,15 +15,7 @@ import type { Client, Copy, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
 import { ClientClosed } from '../client/nodes/outcomes.ts';
 import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
-import {
-  clearPrefix,
-  clientPrefixOf,
-  closeSignalOf,
-  extendItem,
-  listEntries,
-  listFlags,
-  listKeys,
-} from '../client/wrappers.ts';
+import { clientPrefixOf, closeSignalOf, extendItem, listEntries, listFlags, listKeys } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -148,7 +140,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     async clear(namePrefix, filter) {
       const { head, isTruncated } = keyPrefixOf(namePrefix);
       // `deleteAll` may take a final `*` for a mistaken wildcard, but here it is part of the prefix or of a name.
-      if (filter === undefined && !isTruncated && !head.endsWith('*')) return clearPrefix(client, head);
+      if (filter === undefined && !isTruncated && !head.endsWith('*')) return void (await client.deleteAll(head));
       const isSelected: ItemFilter = (name, item) => name.startsWith(namePrefix) && (filter?.(name, item) ?? true);
       await runMultiStep(async (track) => {
         const batch: string[] = [];

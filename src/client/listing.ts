@@ -112,7 +112,7 @@ export class Listings {
     prefix: string,
     options: DeleteAllOptions | undefined,
     scope: CallScope | undefined,
-    deleteItem: (key: ListedItem['key'], unique?: string) => Promise<boolean>,
+    deleteItem: (key: ListedItem['key']) => Promise<boolean>,
   ): Promise<number> {
     if (prefix === '') this.#checkEmptyPrefixAllowed(options);
     return runMultiStep(async (track) => {
@@ -126,9 +126,7 @@ export class Listings {
       let isEmpty = true;
       for await (const { items } of pages) {
         isEmpty &&= items.length === 0;
-        const results = await Promise.all(
-          items.map(({ key, metaFlags }) => track(deleteItem(key, metaFlags.get('c')))),
-        );
+        const results = await Promise.all(items.map(({ key }) => track(deleteItem(key))));
         count += results.filter((wasDeleted) => wasDeleted).length;
       }
       // Any other `*` may come from a user's name, which `keyPart` leaves unescaped.

@@ -18,13 +18,10 @@ const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 const INTERNALS = Symbol.for('raftkv.ClientInternals.6');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
-const OWN_DELETE_ALL = Symbol.for('raftkv.OwnDeleteAll');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
 const RENEWAL = Symbol.for('raftkv.Renewal');
 /** Likewise marks the options of an `add` or `set` that creates a `NewItem`. */
 const NEW_ITEM = Symbol.for('raftkv.NewItem');
-/** Marks the options of a `deleteAll` that also deletes the items that change after it has listed them. */
-const CLEARING = Symbol.for('raftkv.Clearing');
 /**
  * Marks the options of a `follow` that waits for a turn; the number changes with `TurnRequest`. The signal has the mark
  * too, because a wrapper may pass on only that, and its locks would then poll, which is slower and unfair.
@@ -99,7 +96,6 @@ export function markOriginal(client: RaftkvClient, internals: ClientInternals): 
     // Enumerable, because `{ ...client }` has the client's events and connections.
     [EMIT_ERROR]: { value: internals.emitError, configurable: true, enumerable: true },
     [FIND_OUTAGE]: { value: internals.findOutage, configurable: true, enumerable: true },
-    [OWN_DELETE_ALL]: { value: client.deleteAll, configurable: true, enumerable: true },
   });
 }
 
@@ -123,20 +119,6 @@ export function markNewItem(item: NewItem): object {
 
 export function asNewItem(writeOptions: object | undefined): NewItem | undefined {
   return writeOptions && Reflect.get(Object(writeOptions), NEW_ITEM);
-}
-
-/**
- * Unlike `deleteAll`, this leaves no item that is being changed, such as the session of an active user. A wrapper that
- * replaces `deleteAll` gets only the prefix, because its second parameter may mean anything.
- */
-export async function clearPrefix(client: Pick<RaftkvClient, 'deleteAll'>, prefix: string): Promise<void> {
-  const options: object = { [CLEARING]: true };
-  if (Reflect.get(client, OWN_DELETE_ALL) === client.deleteAll) await client.deleteAll(prefix, options);
-  else await client.deleteAll(prefix);
-}
-
-export function isClearing(deleteAllOptions: unknown): boolean {
-  return Reflect.has(Object(deleteAllOptions), CLEARING);
 }
 
 export function followTurn(client: Client, key: string, turn: TurnRequest, signal: AbortSignal): Promise<Copy> {

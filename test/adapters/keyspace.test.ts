@@ -50,7 +50,8 @@ it.each([0, 60])(
 
 it.each([false, true])('clears items that others keep changing (wrapped: %s)', async (isWrapped) => {
   const { plain } = await newClients('other:');
-  const items = openKeyspace(isWrapped ? { ...plain } : plain, 'busy:');
+  const wrapper: Client = { ...plain, deleteAll: (prefix) => plain.deleteAll(prefix) };
+  const items = openKeyspace(isWrapped ? wrapper : plain, 'busy:');
   const names = Array.from({ length: 30 }, (_, index) => `${index}`);
   await Promise.all(names.map((name) => items.set(name, '', {})));
   let isCleared = false;

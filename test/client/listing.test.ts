@@ -153,6 +153,21 @@ describe('deleteAll', () => {
     expect([...(await store.list('')).keys()]).toEqual(['a', 'b']);
   });
 
+  it('deletes the items that change after it has listed them', async () => {
+    const { store } = await newStore();
+    const keys = Array.from({ length: 30 }, (_, index) => `count:${index}`);
+    await Promise.all(keys.map((key) => store.set(key, '1000000')));
+    let isDone = false;
+    // A decrease leaves a missing counter missing.
+    const writers = keys.map(async (key) => {
+      while (!isDone) await store.incr(key, -1);
+    });
+    const count = await store.deleteAll('count:');
+    isDone = true;
+    await Promise.all(writers);
+    expect({ count, left: await collect(store.keys('count:')) }).toEqual({ count: 30, left: [] });
+  });
+
   it('refuses a number, which could be a limit, unless it is an index with its array', async () => {
     const { store } = await newStore();
     await Promise.all(['log:1', 'log:2'].map((key) => store.set(key, 'x')));
@@ -177,7 +192,7 @@ describe('deleteAll', () => {
     { replies: [DISK_FULL, 'HD'], code: 'OUTCOME_UNKNOWN' },
     { replies: ['HD', 'HD'], code: 'OUTCOME_UNKNOWN' },
     { replies: ['HD', 'CLIENT_ERROR permission denied: user shop lacks write on a2'], code: 'ACCESS_REFUSED' },
-    { replies: ['NF', 'EX'], code: 'REQUEST_REFUSED' },
+    { replies: ['NF', 'NF'], code: 'REQUEST_REFUSED' },
   ])('fails with $code after the deletions $replies and a refused second page', async ({ replies, code }) => {
     const pages = ['HD kYTE= c1 b\r\nHD kYTI= c2 b\r\nEN m', 'SERVER_ERROR out of memory'];
     const deletions = [...replies];
