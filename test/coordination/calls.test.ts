@@ -1,9 +1,11 @@
 /** The arguments, results, errors and warnings of the coordination functions. */
 
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
-import type { Client } from '../../src/client/api.ts';
+import type { CallTrace, Client } from '../../src/client/api.ts';
 import { counter, currentLeader, hold, type Lock, lock, tryLock } from '../../src/coordination/main.ts';
 import { newStore } from '../client/support.ts';
 import { awaitWaiters } from './support.ts';
@@ -17,6 +19,25 @@ it('tryLock calls its function only if the lock is free', async () => {
   expect(work).not.toHaveBeenCalled();
   expect(await tryLock(store, 'job', { ...TTL, value: 'ada' }, work)).toBe('ada');
   expect(await store.get('job')).toBeNull();
+});
+
+it.each([
+  { name: 'lock', take: (client: Client) => lock(client, 'job', { ttlSeconds: 1 }) },
+  { name: 'hold', take: (client: Client) => hold(client, 'job', 'ada', { ttlSeconds: 1 }) },
+])('the renewals and polls of $name are not traced as a part of the request that took it', async ({ take }) => {
+  const { store } = await newStore();
+  const requests = new AsyncLocalStorage<string>();
+  const calls: { operation: string; request: string | undefined }[] = [];
+  const onStart = (trace: unknown) =>
+    calls.push({ operation: (trace as CallTrace).operation, request: requests.getStore() });
+  subscribe('tracing:raftkv:call:start', onStart);
+  onTestFinished(() => void unsubscribe('tracing:raftkv:call:start', onStart));
+  // Through a wrapper, the item stays polled.
+  const held = await requests.run<Promise<AsyncDisposable>>('checkout', () => take({ ...store }));
+  expect(new Set(calls.splice(0).map(({ request }) => request))).toEqual(new Set(['checkout']));
+  await expect.poll(() => calls.map(({ operation }) => operation)).toEqual(expect.arrayContaining(['cas', 'getMany']));
+  expect(calls.filter(({ request }) => request !== undefined)).toEqual([]);
+  await held[Symbol.asyncDispose]();
 });
 
 describe.each(['lock', 'tryLock'] as const)('%s with a function', (name) => {
