@@ -13,7 +13,6 @@ import {
 import type { Command, Commands } from './commands.ts';
 import { DecodedValues } from './decoded-values.ts';
 import { buildReplacementWrite, buildWrite, storeCommand, type Write } from './items.ts';
-import { toJson } from './json.ts';
 import type { Place } from './key-queue.ts';
 import { failureError } from './nodes/outcomes.ts';
 import { addToCounter, checkBound, combineSums, resultOf, type Sum, sumCommand, toSum } from './sums.ts';
@@ -41,6 +40,7 @@ export class TransactionAttempt {
   /** The operations that have not succeeded yet. */
   #unfinishedCount = 0;
   #hasEnded = false;
+  readonly #cancellation = new AbortController();
 
   readonly transaction: TransactionContext = TransactionAttempt.#viewOf(this);
 
@@ -66,11 +66,11 @@ export class TransactionAttempt {
       },
       set(key, value, options = {}) {
         checkUnused('transaction.set', 3, arguments);
-        attempt.#set(key, value, options);
+        attempt.#set(key, attempt.#decoded.checkWrite(toBytes(value)), options);
       },
       setJson(key, value, options = {}) {
         checkUnused('transaction.setJson', 3, arguments);
-        attempt.#set(key, toJson(key, value), options);
+        attempt.#set(key, attempt.#decoded.encodeJson(key, value), options);
       },
       add(key, value, options = {}) {
         checkUnused('transaction.add', 3, arguments);
@@ -115,6 +115,15 @@ export class TransactionAttempt {
     this.#hasEnded = true;
   }
 
+  /** Keeps the commit from being sent. Has no effect on one that has been. */
+  cancel(reason: unknown): void {
+    this.#cancellation.abort(reason);
+  }
+
+  get canceled(): AbortSignal {
+    return this.#cancellation.signal;
+  }
+
   /** False if the commit needs an operation that the application did not await. */
   get isReady(): boolean {
     return this.#unfinishedCount === 0;
@@ -145,7 +154,7 @@ export class TransactionAttempt {
 
   /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
   commit(place: Place | undefined): Promise<boolean> {
-    const commands = place === undefined ? this.#commands : this.#commands.via(place.send);
+    const commands = place ? this.#commands.via(place.send) : this.#commands.withOptions({ signal: this.canceled });
     if (this.#sums.size === 0) return this.#commit(commands, this.#bufferedWrites);
     // The sums go last: after a stale read, the function must run again even if a counter is not a number.
     return this.#commitAll(commands, [...this.#encodeCommands(this.#bufferedWrites), ...this.#encodeSums()], 'once');
@@ -199,6 +208,7 @@ export class TransactionAttempt {
   }
 
   async #getItem(key: string): Promise<Item | null> {
+    this.#checkUndamaged(key);
     this.#convertToKnownSum(key);
     if (this.#lastOperationByKey.has(key)) await this.#lastOperationByKey.get(key);
     const write = this.#bufferedWrites.get(key);
@@ -228,10 +238,10 @@ export class TransactionAttempt {
     }
   }
 
-  #set(key: string, value: string | Uint8Array, options: SetOptions): void {
+  #set(key: string, value: Uint8Array, options: SetOptions): void {
     checkSetOptions(options);
     // Copied, because the application may reuse its buffer before the commit.
-    const write = buildWrite(Buffer.from(this.#decoded.checkWrite(toBytes(value))), options);
+    const write = buildWrite(Buffer.from(value), options);
     // The TTL to keep depends on whether the sum creates the counter.
     if (options.keepTtl && this.#sums.get(key)?.ttlSeconds) this.#convertToKnownSum(key);
     this.write(key, () => {
@@ -333,9 +343,22 @@ export class TransactionAttempt {
 
   #checkWritable(key: string): void {
     this.#commands.toPrefixedKey(key);
+    this.#checkUndamaged(key);
     if (!this.#hasEnded) return;
-    const remedy = "Await everything that the transaction's function starts.";
-    throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);
+    const message = `${previewValue(key)} is written after the transaction's function has returned`;
+    const error = new RaftkvError(
+      'REQUEST_INVALID',
+      message,
+      "Await everything that the transaction's function starts.",
+    );
+    // The other writes alone may be half of what the application meant, such as an order without its stock.
+    this.cancel(error);
+    throw error;
+  }
+
+  /** A key that has been read before any damage cannot have been built from it. */
+  #checkUndamaged(key: string): void {
+    if (!this.#readPromises.has(key)) this.#decoded.checkKey(key);
   }
 }
 

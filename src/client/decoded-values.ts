@@ -4,24 +4,25 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../base/errors.ts';
-import { fromJson, tokensOf } from './json.ts';
+import { fromJson, type Spell, toJson, tokensOf } from './json.ts';
 import { failureError } from './nodes/outcomes.ts';
+import { StoredDigits } from './stored-digits.ts';
 
 /** C's `%.17g` writes every double with this many digits, although most need fewer. */
 const DOUBLE_DIGITS_MAX = 17;
-/** Finds a number with more digits, or with very many zeros. Repeated, because V8 is slow at `\d{17}`. */
-const LONG_NUMBER = new RegExp(
-  `[:,[][\\s-]*(?:[1-9]${'[\\d.]'.repeat(18)}|(?:0\\.0*)?[1-9]${'\\d'.repeat(17)}|0\\.0{200})`,
-);
-const LARGE_EXPONENT = /[eE][+-]?\d\d\d+\s*[,\]}]/;
 
-/** The values that one run of an application's function has received. */
+/** A stored number that is certainly more than a spelling of a double. */
+interface RoundedNumber {
+  readonly key: string;
+  readonly stored: string;
+}
+
+/** The values that one run of an application's function has received. Each check throws REQUEST_REFUSED. */
 export class DecodedValues {
   /** A key whose value is not UTF-8. */
   #binaryKey: string | undefined;
-  /** Searched only at a write, so that a transaction that only reads pays nothing. */
-  readonly #unsearched: { readonly key: string; readonly text: string }[] = [];
-  readonly #rounded: { readonly key: string; readonly stored: string }[] = [];
+  readonly #digits = new StoredDigits();
+  readonly #rounded: RoundedNumber[] = [];
 
   /** Returns null for a missing value. */
   text(key: string, value: Buffer | null | undefined): string | null {
@@ -34,31 +35,57 @@ export class DecodedValues {
   json(key: string, value: Buffer | null | undefined): ReturnType<typeof fromJson> {
     const text = this.text(key, value);
     const parsed = fromJson(key, text);
-    if (text !== null) this.#unsearched.push({ key, text });
+    for (const stored of this.#digits.remember(key, text ?? 'null', parsed))
+      if (isRoundedFraction(stored)) this.#rounded.push({ key, stored });
     return parsed;
   }
 
-  /** @throws RaftkvError REQUEST_REFUSED if the value has what decoding has put in place of stored data */
+  /** Serializes a value with the stored digits of the numbers that it has kept, and checks it as `checkWrite` does. */
+  encodeJson(key: string, value: unknown): Uint8Array {
+    const keepDigits = this.#digits.createSpeller(key);
+    const text = keepDigits ? this.#stringifyChecked(key, value, keepDigits) : toJson(key, value);
+    this.#checkText(text);
+    return Buffer.from(text);
+  }
+
+  /** Refuses a value that has what decoding has put in place of stored data. */
   checkWrite(value: Uint8Array): Uint8Array {
-    for (const { key, text } of this.#unsearched.splice(0)) {
-      // The searches spare most texts the slow scanner. The brackets let them find a value that is only a number.
-      if (![LONG_NUMBER, LARGE_EXPONENT].some((pattern) => pattern.test(`[${text}]`))) continue;
-      for (const { token } of tokensOf(text)) if (isRoundedFraction(token)) this.#rounded.push({ key, stored: token });
-    }
     // Bytes that are not UTF-8 were not made from decoded text.
     if ((this.#binaryKey === undefined && this.#rounded.length === 0) || !isUtf8(value)) return value;
     const text = Buffer.from(value).toString();
+    this.#checkText(text);
+    const written = new Set(Array.from(tokensOf(text), ({ token }) => token));
+    // A write that still has the stored number was made from the text.
+    const lost = this.#rounded.find(({ stored }) => written.has(roundedOf(stored)) && !written.has(stored));
+    if (lost !== undefined) throw roundingError(lost);
+    return value;
+  }
+
+  /** Refuses a key that may be built from damaged text, and would then be shared by different values. */
+  checkKey(key: string): void {
+    if (this.#binaryKey !== undefined && `${key}`.includes('\uFFFD'))
+      throw lossError(
+        this.#binaryKey,
+        `is not UTF-8, and the key ${previewValue(key)} has U+FFFD in place of its bytes`,
+        KEY_REMEDY,
+      );
+  }
+
+  #checkText(text: string): void {
     if (this.#binaryKey !== undefined && text.includes('\uFFFD'))
       throw lossError(this.#binaryKey, 'is not UTF-8, and the write would store U+FFFD in place of its bytes');
-    const written = new Set(Array.from(tokensOf(text), ({ token }) => token));
-    for (const { key, stored } of this.#rounded) {
-      const rounded = JSON.stringify(Number(stored));
-      // A write that still has the stored number was made from the text.
-      if (!written.has(rounded) || written.has(stored)) continue;
-      const number = previewValue(stored).replaceAll('"', '');
-      throw lossError(key, `has the number ${number}, which the write would store as ${rounded}`, FRACTION_REMEDY);
-    }
-    return value;
+  }
+
+  #stringifyChecked(key: string, value: unknown, keepDigits: Spell): string {
+    const roundedByDouble = new Map<unknown, RoundedNumber>(this.#rounded.map((each) => [Number(each.stored), each]));
+    let lost: RoundedNumber | undefined;
+    const text = toJson(key, value, (holder, name, field) => {
+      const digits = keepDigits(holder, name, field);
+      if (digits === undefined) lost ??= roundedByDouble.get(field);
+      return digits;
+    });
+    if (lost !== undefined) throw roundingError(lost);
+    return text;
   }
 }
 
@@ -71,6 +98,20 @@ function isRoundedFraction(token: string): boolean {
 
 const FRACTION_REMEDY =
   'Edit the value as text (update, or get in a transaction), or have its writer store such numbers as strings.';
+const KEY_REMEDY = 'Read the bytes with getItem, and decode them in their own encoding before you build the key.';
+
+function roundedOf(stored: string): string {
+  return JSON.stringify(Number(stored));
+}
+
+function roundingError({ key, stored }: RoundedNumber): Error {
+  const number = previewValue(stored).replaceAll('"', '');
+  return lossError(
+    key,
+    `has the number ${number}, which the write would store as ${roundedOf(stored)}`,
+    FRACTION_REMEDY,
+  );
+}
 
 function lossError(key: string, loss: string, remedy?: string): Error {
   const message = `the value of ${previewValue(key)} ${loss}`;

@@ -11,7 +11,10 @@ import { checkUnused } from './unused-arguments.ts';
 
 type Parsed = ReturnType<typeof JSON.parse>;
 
-/** Shorter integers always survive as doubles. */
+/** Returns the digits to write for the field `name` of `holder`, or undefined to write `value` as usual. */
+export type Spell = (holder: object, name: string, value: unknown) => string | undefined;
+
+/** Shorter integers are always safe. */
 const LONG_INTEGER = /^-?\d{16,}$/;
 // These two searches cost a fraction of parsing, because V8 is several times faster at `\d\d\d` than at `\d{3}`.
 /** Skips quickly through most texts, but also finds a long fraction. */
@@ -25,8 +28,8 @@ const UNSAFE_INTEGER = new RegExp(
 );
 
 /**
- * Parses JSON as `getJson` does, keeping large integers exact. An integer becomes a `bigint` if a number would change
- * its digits.
+ * Parses JSON as `getJson` does, keeping large integers exact. An integer outside the safe range of a number becomes a
+ * `bigint`.
  * @throws RaftkvError REQUEST_REFUSED with the reason `INVALID_JSON`
  */
 export function parseJson<Value = Parsed>(text: string | Buffer): Value {
@@ -55,24 +58,42 @@ function stringifyExactly(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch {
-    // Only `JSON.rawJSON` could write the digits directly, and Node.js 20 lacks it. No text can contain a new UUID.
-    const mark = randomUUID();
-    const marked = JSON.stringify(value, (_, each) => (typeof each === 'bigint' ? `${mark}${each}${mark}` : each));
-    return marked.replaceAll(`"${mark}`, '').replaceAll(`${mark}"`, '');
+    return stringifyWithDigits(value);
   }
+}
+
+function stringifyWithDigits(value: unknown, spell?: Spell): string | undefined {
+  // Only `JSON.rawJSON` could write the digits directly, and Node.js 20 lacks it. No text can contain a new UUID.
+  const mark = randomUUID();
+  const marked: string | undefined = JSON.stringify(value, function (this: object, name, each) {
+    const digits = spell?.(this, name, each) ?? (typeof each === 'bigint' ? each : undefined);
+    return digits === undefined ? each : `${mark}${digits}${mark}`;
+  });
+  return marked?.replaceAll(`"${mark}`, '').replaceAll(`${mark}"`, '');
+}
+
+export function isUnsafeInteger(token: string): boolean {
+  return LONG_INTEGER.test(token) && !Number.isSafeInteger(Number(token));
+}
+
+/** Returns the text with a replacement for each token for which `replace` returns one. */
+export function replaceTokens(text: string, replace: (token: string) => string | undefined): string {
+  let replaced = '';
+  let copiedLength = 0;
+  for (const { token, offset } of tokensOf(text)) {
+    const replacement = replace(token);
+    if (replacement === undefined) continue;
+    replaced += text.slice(copiedLength, offset) + replacement;
+    copiedLength = offset + token.length;
+  }
+  return replaced + text.slice(copiedLength);
 }
 
 function parseWithBigints(text: string, rounded: Parsed): Parsed {
   const mark = randomUUID();
-  let marked = '';
-  let copiedLength = 0;
-  for (const { token, offset } of tokensOf(text)) {
-    if (!LONG_INTEGER.test(token) || JSON.stringify(Number(token)) === token) continue;
-    marked += `${text.slice(copiedLength, offset)}"${mark}${token}"`;
-    copiedLength = offset + token.length;
-  }
-  if (copiedLength === 0) return rounded;
-  const root = [JSON.parse(marked + text.slice(copiedLength))];
+  const marked = replaceTokens(text, (token) => (isUnsafeInteger(token) ? `"${mark}${token}"` : undefined));
+  if (marked.length === text.length) return rounded;
+  const root = [JSON.parse(marked)];
   // A reviver would be recursive, and JSON may nest deeper than calls can.
   const containers: Parsed[] = [root];
   for (const container of containers) {
@@ -108,11 +129,11 @@ export function fromJson(key: string | null, value: Buffer | string | null | und
 }
 
 /** Returns an item's value. @throws RaftkvError REQUEST_INVALID, also if the content would be lost entirely */
-export function toJson(key: string | null, value: unknown): string {
+export function toJson(key: string | null, value: unknown, spell?: Spell): string {
   const type = Object(value).constructor?.name ?? 'Object';
   let reason = `its type is ${value === undefined ? 'undefined' : type}`;
   try {
-    const text = stringifyExactly(value);
+    const text = spell ? stringifyWithDigits(value, spell) : stringifyExactly(value);
     // A Map, or a promise that was not awaited, serializes to `{}`.
     if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
   } catch (error) {

@@ -6,7 +6,7 @@
  */
 
 import { AsyncResource } from 'node:async_hooks';
-import { pause, unlessAborted, withAnySignal } from '../base/abort.ts';
+import { onAbort, pause, unlessAborted, withAnySignal } from '../base/abort.ts';
 import type { TransactionContext, TransactionOptions, UpdateOptions } from './api.ts';
 import {
   CALL_OPTION_RULES,
@@ -21,12 +21,11 @@ import { conflictTimeoutError, type RetrySettings } from './backoff.ts';
 import { type CallScope, markApplicationError } from './calls.ts';
 import type { Commands } from './commands.ts';
 import { DecodedValues } from './decoded-values.ts';
-import { toJson } from './json.ts';
 import type { KeyQueue, Place } from './key-queue.ts';
 import { KeyTurns, type Turn } from './key-turns.ts';
 import type { Change } from './queued-call.ts';
 
-type Work<Result> = (transaction: TransactionContext) => Promise<Result>;
+type Work<Result> = (transaction: TransactionContext) => Result | Promise<Result>;
 
 /** A turn may last this long plus twice its transaction's previous run. Covers a slow commit. */
 const TURN_SLACK_MS = 500;
@@ -82,7 +81,7 @@ export class Transactions {
     return this.#enqueueUpdate(key, options, scope, (stored) => {
       const decoded = new DecodedValues();
       const result = checkChangeResult(change(decoded.json(key, stored)));
-      return { result, value: result === null ? null : decoded.checkWrite(toBytes(toJson(key, result))) };
+      return { result, value: result === null ? null : decoded.encodeJson(key, result) };
     });
   }
 
@@ -175,17 +174,19 @@ export class Transactions {
   ): Promise<{ readonly result: Result } | 'conflict'> {
     let result: Result;
     let place: Place | undefined;
+    const stopListening = onAbort(signal, () => attempt.cancel(signal?.reason));
     try {
       result = await unlessAborted(Promise.resolve(work(attempt.transaction)), signal, this.#closedSignal);
       attempt.end();
       if (!attempt.isReady) {
-        place = this.#queue.reserve(attempt.storedKeys, signal);
-        await unlessAborted(attempt.becomeReady(), signal);
+        place = this.#queue.reserve(attempt.storedKeys, attempt.canceled);
+        await unlessAborted(attempt.becomeReady(), attempt.canceled);
       }
-      signal?.throwIfAborted();
+      attempt.canceled.throwIfAborted();
       attempt.checkBounds();
     } catch (error) {
       attempt.end();
+      stopListening();
       place?.release();
       if (error === attempt.readError || error === this.#closedSignal.reason) throw error;
       markApplicationError(error);
@@ -202,6 +203,7 @@ export class Transactions {
       if (isLate && turn?.blocksOthersFor(0) && !turn.backoff.hasRecentConflicts) turn.finish(attempt.readSet, 0);
       return (await isCommitted) ? { result } : 'conflict';
     } finally {
+      stopListening();
       place?.release();
     }
   }

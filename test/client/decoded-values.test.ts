@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { RaftkvClient } from '../../src/client/api.ts';
+import type { RaftkvClient, TransactionContext } from '../../src/client/api.ts';
+import { keyPart } from '../../src/client/key-part.ts';
 import { SEED } from '../support/seed.ts';
 import { newStore } from './support.ts';
 
@@ -16,6 +17,10 @@ const refusalOf = (key: string) => ({
   remedy: expect.stringMatching(/as text|Read the bytes/),
 });
 const pay = (order: object | null) => ({ ...order, paid: true });
+/** Moves the fields out of their object. */
+const nest = (order: object | null) => ({ order: { ...order } });
+
+type Order = { items: { n?: number | undefined }[] };
 
 describe('a JSON fraction that a double cannot hold', () => {
   const ORDER = '{"id":1.234567890123456789,"paid":false}';
@@ -28,32 +33,37 @@ describe('a JSON fraction that a double cannot hold', () => {
     '1.234567890123456789E+5',
     '1e400',
     '1e-400',
-  ])('is not rounded by updateJson or a transaction: %s', async (number) => {
+  ])('is kept in its place, and refused in another: %s', async (number) => {
     const stored = `{"note":"a \\" b \\\\","items":[{"n":${number}}]}`;
     await store.set('order', stored);
-    await expect(store.updateJson('order', pay)).rejects.toMatchObject(refusalOf('order'));
-    const paying = store.transact(async ({ getJson, setJson }) => setJson('order', pay(await getJson('order'))));
-    await expect(paying).rejects.toMatchObject(refusalOf('order'));
+    const copy = (order: Order | null) => ({ ...order, copy: order?.items[0]?.n });
+    await expect(store.updateJson('order', copy)).rejects.toMatchObject(refusalOf('order'));
+    const copying = store.transact(async ({ getJson, setJson }) => setJson('order', copy(await getJson('order'))));
+    await expect(copying).rejects.toMatchObject(refusalOf('order'));
+    const asText = store.transact(async ({ getJson, set }) => set('order', JSON.stringify(await getJson('order'))));
+    await expect(asText).rejects.toMatchObject(refusalOf('order'));
     expect(await store.get('order')).toBe(stored);
+    await store.updateJson('order', pay);
+    expect(await store.get('order')).toBe(`${stored.slice(0, -1)},"paid":true}`);
   });
 
-  it('is not rounded wherever it stands, and whatever else changes', async () => {
-    for (const [position, changed] of [0, 1, 2].flatMap((i) => [0, 1, 2, 3].map((j) => [i, j] as const))) {
-      if (position === changed) continue;
-      await store.set('order', `[${[0, 1, 2].map((i) => (i === position ? '0.100000000000000001' : '0.5'))}]`);
-      const update = store.updateJson<number[]>('order', (numbers) => Object.assign(numbers ?? [], { [changed]: 7 }));
-      await expect(update).rejects.toMatchObject(refusalOf('order'));
-    }
-  });
+  it.each(['[0.1,0.100000000000000001]', '[0.100000000000000001,0.1]', '[0.100000000000000001,0.100000000000000002]'])(
+    'is refused if it may have traded places with another spelling of its double: %s',
+    async (stored) => {
+      await store.set('order', stored);
+      const shifting = store.updateJson<number[]>('order', (numbers) => numbers?.slice(1) ?? []);
+      await expect(shifting).rejects.toMatchObject(refusalOf('order'));
+    },
+  );
 
   it('is not rounded if a string has the same digits', async () => {
     await store.set('order', '{"id":0.100000000000000001,"id_str":"0.100000000000000001"}');
-    await expect(store.updateJson('order', pay)).rejects.toMatchObject(refusalOf('order'));
+    await expect(store.updateJson('order', nest)).rejects.toMatchObject(refusalOf('order'));
   });
 
   it('is not rounded if it is the whole value', async () => {
     await store.set('id', ' 1844674407370955161.5');
-    await expect(store.updateJson<number>('id', (id) => Number(id) - 1)).rejects.toMatchObject(refusalOf('id'));
+    await expect(store.updateJson<unknown>('id', (id) => [id])).rejects.toMatchObject(refusalOf('id'));
   });
 
   it('is not copied to another key, and nothing else is written', async () => {
@@ -101,7 +111,7 @@ describe('a JSON fraction that a double cannot hold', () => {
   it('fails only its own update among those that share a write', async () => {
     const outcomes = await Promise.allSettled([
       store.update('order', () => ORDER),
-      store.updateJson('order', pay),
+      store.updateJson('order', nest),
       store.update('order', (text) => `${text} `),
     ]);
     expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
@@ -114,9 +124,9 @@ describe('a JSON fraction that a double cannot hold', () => {
     await store.transact(async (transaction) => {
       const [order] = await Promise.all([transaction.getJson<object>('order'), transaction.get('other')]);
       if (++runs === 1) await store.setJson('order', { id: 1 });
-      transaction.setJson('order', pay(order));
+      transaction.setJson('order', nest(order));
     });
-    expect(await store.getJson('order')).toEqual({ id: 1, paid: true });
+    expect(await store.getJson('order')).toEqual({ order: { id: 1 } });
   });
 });
 
@@ -135,13 +145,12 @@ describe('a JSON number that a double holds', () => {
     '1.2345678901234568e+18',
     '0e999',
     '0.00000000000000000012',
-    '9007199254740992',
     '"1234567890123456789","1234567890123456800"',
     '"\\"[0.100000000000000001]",0.1',
-  ])('is updated, however it is spelled: %s', async (number) => {
-    await store.set('order', `{"n":[${number}]}`);
-    await store.updateJson('order', pay);
-    expect(await store.get('order')).toBe(JSON.stringify({ n: JSON.parse(`[${number}]`), paid: true }));
+  ])('can be moved, however it is spelled: %s', async (number) => {
+    await store.set('order', `[${number}]`);
+    await store.updateJson<unknown[]>('order', (numbers) => [[...(numbers ?? [])]]);
+    expect(await store.get('order')).toBe(JSON.stringify([JSON.parse(`[${number}]`)]));
   });
 
   it('is updated if JavaScript wrote it', async () => {
@@ -176,6 +185,29 @@ describe('a value that is not UTF-8', () => {
     expect((await store.getItem('copy'))?.value).toEqual(bytes);
     expect(await store.update('user', () => 'Zoë')).toBe('Zoë');
     expect(await store.update('copy', () => null)).toBeNull();
+  });
+
+  it.each<[string, (transaction: TransactionContext, key: string) => unknown]>([
+    ['get', ({ get }, key) => get(key)],
+    ['set', ({ set }, key) => set(key, 'x')],
+    ['add', ({ add }, key) => add(key, 'x')],
+    ['incr', ({ incr }, key) => incr(key)],
+    ['sum', ({ sum }, key) => sum(key, 1)],
+    ['delete', (transaction, key) => transaction.delete(key)],
+  ])('does not become part of a key in %s, which other values would share', async (_, use) => {
+    const counting = store.transact(async (transaction) => {
+      const user = await transaction.getJson<{ name: string }>('user');
+      await use(transaction, `visits:${keyPart(`${user?.name}`)}`);
+    });
+    await expect(counting).rejects.toMatchObject(refusalOf('user'));
+    expect([...(await store.list('')).keys()]).toEqual(['user']);
+  });
+
+  it('can be replaced under a key that has U+FFFD, and can give a key its intact parts', async () => {
+    await store.set('\uFFFD', LATIN1);
+    await store.transact(async ({ get, set }) => set('\uFFFD', `${(await get('\uFFFD'))?.slice(2, 6)}`));
+    await store.transact(async ({ get, set }) => set(`${(await get('user'))?.slice(2, 6)}`, 'x'));
+    expect(Object.fromEntries(await store.getMany(['\uFFFD', 'name']))).toEqual({ '\uFFFD': 'name', name: 'x' });
   });
 
   it('is not confused with text that has U+FFFD', async () => {

@@ -70,17 +70,32 @@ describe('a JSON integer', () => {
     await fc.assert(property, { seed: SEED, numRuns: 60 });
   });
 
-  it('is a bigint only if a number would print other digits, so String gives them exactly', () => {
+  it('is a bigint outside the safe range, so BigInt and String give it exactly', () => {
     const property = fc.property(integer, (text) => {
-      const type = `${Number(text)}` === text ? 'number' : 'bigint';
+      const type = Number.isSafeInteger(Number(text)) ? 'number' : 'bigint';
+      expect(BigInt(parseJson(`{"n": ${text}}`).n)).toBe(BigInt(text));
       expect({ type: typeof parseJson(text), text: String(parseJson(text)) }).toEqual({ type, text });
     });
     fc.assert(property, { seed: SEED, numRuns: 5000 });
-    expect(parseJson(`[${'9'.repeat(400)},9007199254740993,9007199254740992]`)).toEqual([
+    expect(parseJson(`[${'9'.repeat(400)},9007199254740993,9007199254740992,9007199254740991]`)).toEqual([
       10n ** 400n - 1n,
       2n ** 53n + 1n,
-      2 ** 53,
+      2n ** 53n,
+      2 ** 53 - 1,
     ]);
+  });
+
+  it('stays exact as a total that passes the safe range', async () => {
+    await store.set('a', '{"total":72057594037927936}');
+    const add = () => store.updateJson<{ total: bigint }>('a', (old) => ({ total: BigInt(old?.total ?? 0) + 1n }));
+    await Promise.all(Array.from({ length: 1000 }, add));
+    expect(await store.get('a')).toBe('{"total":72057594037928936}');
+  });
+
+  it('that was written from a large double gives that double back with Number', async () => {
+    const nanoseconds = 1_800_000_000_123 * 1e6;
+    await store.setJson('a', nanoseconds);
+    expect(Number(await store.getJson('a'))).toBe(nanoseconds);
   });
 
   it('is exact in a value that nests deeper than the call stack', () => {
@@ -107,9 +122,10 @@ describe('a JSON integer', () => {
 
 describe('other JSON', () => {
   const LARGE = 12345678901234567891n;
+  const double = fc.double().filter((n) => Number.isSafeInteger(n) || !/^-?\d+$/.test(`${n}`));
   const anyValue = fc.anything({
     key: trickyText,
-    values: [trickyText, fc.double(), fc.maxSafeInteger().map((n) => n * 4096), fc.boolean(), fc.constant(undefined)],
+    values: [trickyText, double, fc.maxSafeInteger(), fc.boolean(), fc.constant(undefined)],
     withBoxedValues: true,
     withDate: true,
     withMap: true,

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import type { RaftkvClient, RaftkvTransaction } from '../../src/client/api.ts';
+import type { RaftkvClient, RaftkvTransaction, TransactionContext } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
@@ -282,5 +282,55 @@ describe('update', () => {
     expect(await store.getItem('k')).toMatchObject({ value: Buffer.from('[1,1]'), ttlSeconds: 60 });
     await store.updateJson('k', () => null);
     expect(await store.getItem('k')).toBeNull();
+  });
+});
+
+describe('a write after the function has returned', () => {
+  const LATE = { code: 'REQUEST_INVALID', message: expect.stringContaining('"stock" is written after') };
+
+  it('fails a transaction that is waiting for an operation which was not awaited', async () => {
+    const { store } = await newStore();
+    let placing: Promise<unknown> | undefined;
+    const placeOrder = async (transaction: TransactionContext) => {
+      if (await transaction.add('order', 'x')) transaction.sum('stock', -1, { min: 0 });
+    };
+    const ordering = store.transact(async (transaction) => {
+      placing = placeOrder(transaction).catch((error) => error);
+    });
+    await expect(ordering).rejects.toMatchObject(LATE);
+    expect(await placing).toMatchObject(LATE);
+    expect(await store.get('order')).toBeNull();
+  });
+
+  it.each([
+    ['its connection', () => {}],
+    ['an update of its key', (store: RaftkvClient) => void store.update('order', (text) => text)],
+  ])('fails a transaction whose commit is waiting for %s', async (_, delayCommit) => {
+    const { store } = await newStore();
+    delayCommit(store);
+    let writeLate = () => {};
+    const ordering = store.transact((transaction) => {
+      transaction.set('order', 'x');
+      writeLate = () => transaction.sum('stock', -1);
+    });
+    // These run before any response can arrive.
+    for (let microtask = 0; microtask < 100; microtask++) await Promise.resolve();
+    expect(writeLate).toThrow(expect.objectContaining(LATE));
+    await expect(ordering).rejects.toMatchObject(LATE);
+    expect(await store.get('order')).toBeNull();
+  });
+
+  it('only throws once the commit has been sent', async () => {
+    const { store } = await newStore();
+    await store.set('session', 'open');
+    let writeLate = () => {};
+    const ordering = store.transact((transaction) => {
+      transaction.set('order', 'x');
+      writeLate = () => transaction.sum('stock', -1);
+    });
+    for (let microtask = 0; microtask < 100; microtask++) await Promise.resolve();
+    expect(writeLate).toThrow(expect.objectContaining(LATE));
+    await ordering;
+    expect(await store.get('order')).toBe('x');
   });
 });
