@@ -192,7 +192,7 @@ export interface Change {
 export interface Transaction {
   /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. An unsafe integer is a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /**
    * Returns the value as bytes with its metadata, or `null` if the key does not exist. `unique` is empty for an item
@@ -292,7 +292,7 @@ export interface CallTrace {
 export interface Client {
   /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. An unsafe integer is a `bigint`. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** Returns the value as bytes with its metadata, or `null` if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
@@ -342,7 +342,7 @@ export interface Client {
   list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
   /**
    * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
-   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * is created during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
    * selects nothing is refused.
    */
   deleteAll(prefix: string): Promise<number>;
@@ -372,7 +372,7 @@ export interface RaftkvClient extends Client {
   // The number is ignored. It lets `keys.map(store.get)` compile, and unlike an overload, also wrappers with `...args`.
   /** Returns the value as UTF-8 text, or `null` if the key does not exist. */
   get(key: string, options?: CallOptionsOrIgnored | number): Promise<string | null>;
-  /** Returns the value parsed as JSON, or `null` if the key does not exist. A large integer may be a `bigint`. */
+  /** Returns the value parsed as JSON, or `null` if the key does not exist. An unsafe integer is a `bigint`. */
   getJson<Type = unknown>(key: string, options?: CallOptionsOrIgnored | number): Promise<Type | null>;
   /** Returns the value as bytes with its metadata, or `null` if the key does not exist. */
   getItem(key: string, options?: CallOptionsOrIgnored | number): Promise<Item | null>;
@@ -388,14 +388,14 @@ export interface RaftkvClient extends Client {
   delete(key: string, unique?: string | ConditionalOptions, options?: CallOptions): Promise<boolean>;
   /**
    * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
-   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * is created during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
    * selects nothing is refused.
    */
   deleteAll(prefix: string, options?: DeleteAllOptions): Promise<number>;
   // A separate overload, so that `prefixes.map(store.deleteAll)` compiles.
   /**
    * Deletes the items whose keys start with `prefix`, and returns how many it deleted. It is not atomic: an item that
-   * is written during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
+   * is created during the call may remain, and a call that fails may have deleted some. A prefix that ends in `*` and
    * selects nothing is refused.
    */
   deleteAll(prefix: string): Promise<number>;
@@ -426,7 +426,7 @@ export interface RaftkvClient extends Client {
    * inconsistent data.
    */
   transact<Result>(
-    work: (transaction: TransactionContext) => Promise<Result>,
+    work: (transaction: TransactionContext) => Result | Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result>;
   /** Returns a `Map` of the JSON values whose keys start with `prefix`, in key order. */

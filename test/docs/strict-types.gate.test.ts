@@ -8,7 +8,12 @@ import { blocksOf } from './trials/guide-code.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 const EXAMPLES = readdirSync(join(ROOT, 'examples')).filter((name) => name.endsWith('.js'));
-const PAGES = ['tutorial.md', ...readdirSync(join(ROOT, 'docs/guides')).map((name) => `guides/${name}`)];
+const REFERENCE = readFileSync(join(ROOT, 'docs/reference/client-library.md'), 'utf8');
+const PAGES = [
+  '../README.md',
+  'tutorial.md',
+  ...readdirSync(join(ROOT, 'docs/guides')).map((name) => `guides/${name}`),
+];
 const INSTALLED = [
   '@types',
   'express',
@@ -60,6 +65,7 @@ const DECLARATIONS = `
   declare const randomUUID: typeof import('node:crypto').randomUUID;
   declare const readFileSync: typeof import('node:fs').readFileSync;
   declare const sleep: typeof import('node:timers/promises').setTimeout;
+  declare const app: import('express').Express;
   declare const keyv: import('keyv').Keyv;
   declare function authenticate(request: import('express').Request): Promise<string | null>;
   declare function translate(text: string, language: string): Promise<string>;
@@ -84,7 +90,7 @@ function createProject(): string {
   return folder;
 }
 
-it('the examples, and the JavaScript of the guides and the tutorial, compile under strict TypeScript', () => {
+it('the examples, and the JavaScript of the README, the guides and the tutorial, compile under strict TypeScript', () => {
   const folder = createProject();
   for (const name of EXAMPLES) cpSync(join(ROOT, 'examples', name), join(folder, 'checked', name));
   writeFile(folder, 'checked/credentials/options.mjs', "export default { nodes: ['db-1'] };");
@@ -97,4 +103,19 @@ it('the examples, and the JavaScript of the guides and the tutorial, compile und
   }
   expect(readdirSync(join(folder, 'checked')).length).toBeGreaterThan(50);
   expect(compileStrictly(folder, DECLARATIONS)).toBe('');
+});
+
+it('updateJson has the signature that the reference prints, and its typed examples compile', () => {
+  const folder = createProject();
+  const [, signature] = /^store\.updateJson(<.*)$/m.exec(REFERENCE) ?? [];
+  const [, examples] = /^### updateJson\n.*?^```ts\n(type User.*?)^```$/ms.exec(REFERENCE) ?? [];
+  const typed = `${signature}`.replace('(key,', '(key: string,').replace(/\{[^}]*\}\?/, 'options?: UpdateOptions');
+  const code = `
+    import type { UpdateOptions } from 'raftkv';
+    type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+    const isReal: Equal<{ updateJson${typed} }['updateJson'], RaftkvClient['updateJson']> = true;
+    ${examples}`;
+  writeFile(folder, 'checked/signature.ts', code);
+  expect(examples).toContain('null');
+  expect(compileStrictly(folder)).toBe('');
 });
