@@ -6,16 +6,12 @@
  * in front of the value, and the item's flags hold its length in bytes, instead of the caller's flags. Stored data
  * depends on this format.
  */
-import { pause, withAnySignal } from '../base/abort.ts';
-import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type OptionRules, TEXT_RULE, toBytes } from '../client/arguments.ts';
 import { DIGEST_SUFFIX, digestSuffixOf, truncateUtf8 } from '../client/key-part.ts';
-import type { Client, Copy, Item, WriteOptions } from '../client/main.ts';
+import type { Client, Item, WriteOptions } from '../client/main.ts';
 import { runMultiStep } from '../client/multi-step.ts';
-import { ClientClosed } from '../client/nodes/outcomes.ts';
-import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
-import { clientPrefixOf, closeSignalOf, extendItem, listEntries, listFlags, listKeys } from '../client/wrappers.ts';
+import { clientPrefixOf, extendItem, listEntries, listFlags, listKeys } from '../client/wrappers.ts';
 
 export interface KeyspaceOptions {
   /** The prefix of all keys. Stores that must not share items need different prefixes. */
@@ -150,7 +146,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       });
     },
     async follow(onChange, signal) {
-      const subscribe = () => client.follow(keyPrefixOf('').head, { signal });
+      const subscription = await client.follow(keyPrefixOf('').head, { signal });
       // A removal reports only the key, which does not contain an overlong name.
       const names = new Map<string, string>();
       let hasSnapshot = false;
@@ -162,22 +158,13 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
         else if (name !== undefined) names.set(key, name);
         if (hasSnapshot && name !== undefined) void notify(name, item === null);
       };
-      const dispatch = async (subscription: Copy) => {
-        for (const key of names.keys()) if (!subscription.items.has(key)) report(key, null);
+      const dispatch = async () => {
         for await (const changes of subscription) {
           for (const [key, item] of changes) report(key, item);
           hasSnapshot = true;
         }
       };
-      const first = await subscribe();
-      void withAnySignal([signal, closeSignalOf(client)], async (stopped) => {
-        // A revoked grant ends a subscription, and the listener has no way to find out.
-        for (let error: unknown = await dispatch(first); !(error instanceof ClientClosed); ) {
-          await pause(RESUBSCRIBE_DELAY_MS, stopped, systemClock);
-          if (stopped.aborted) return;
-          error = await subscribe().then(dispatch, (reason: unknown) => reason);
-        }
-      });
+      void dispatch();
     },
   };
 }

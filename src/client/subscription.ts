@@ -84,7 +84,9 @@ class SubscriptionState {
   #waitersOfNextSync = new Set<Waiter>();
   /** Only the first `EN` after the node's `MN` completes a sync. An earlier one may miss writes. */
   #syncState: 'idle' | 'requested' | 'acknowledged' = 'idle';
-  #termination: { readonly reason: unknown; readonly status: 'ended' | 'denied' } | null = null;
+  /** Every retry is denied again, but one loss of the permission is only one `error` event. */
+  #hasReportedDenial = false;
+  #termination: { readonly reason: unknown } | null = null;
   readonly #stopListening: () => void;
 
   constructor(streams: SharedStreams, request: string, options: SubscribeOptions, loaded: Deferred) {
@@ -117,7 +119,7 @@ class SubscriptionState {
   }
 
   get status(): Subscription['status'] {
-    if (this.#termination !== null) return this.#termination.status;
+    if (this.#termination !== null) return 'ended';
     if (this.lastError === null) return 'connected';
     return this.lastError.code === 'ACCESS_REFUSED' ? 'denied' : 'reconnecting';
   }
@@ -171,6 +173,7 @@ class SubscriptionState {
   #commitStagedChanges(position: string): void {
     this.mirror.commit(position);
     this.lastError = null;
+    this.#hasReportedDenial = false;
     if (this.#initialLoad !== null) resolveWaiter(this.#initialLoad);
     this.#initialLoad = null;
     if (this.#syncState === 'acknowledged') {
@@ -184,7 +187,7 @@ class SubscriptionState {
     this.mirror.discardStaged();
     this.#options.turn?.onQueuedChange(false);
     const isTransient = error.code === 'PEER_UNREACHABLE';
-    // A node that is down must not hide that the others refuse the login.
+    // A node that is down must not hide that the others refuse the login or the permission.
     if (!isTransient || this.status !== 'denied') this.lastError = error;
     // An established subscription keeps retrying, and resumes when the configuration has been fixed. An optional one
     // ends instead, because its caller must poll while no changes arrive.
@@ -193,10 +196,13 @@ class SubscriptionState {
   }
 
   #handleDenied(error: RaftkvError): void {
-    this.lastError = error;
-    this.#terminate(error, 'denied');
-    // After the initial load, there may be no pending call to reject.
-    if (this.#initialLoad === null && !this.#options.isOptional) this.#streams.pool.settings.observer?.onError(error);
+    // During the initial load, the rejection reports the error. After it, there may be no pending call to reject.
+    const mustReport = this.#initialLoad === null && !this.#options.isOptional && !this.#hasReportedDenial;
+    this.#hasReportedDenial = true;
+    // A lock's waiter must not rejoin the queue for a turn that it has already had.
+    if (this.#options.turn) this.#terminate(error);
+    else this.#handleDisconnected(error);
+    if (mustReport) this.#streams.pool.settings.observer?.onError(error);
   }
 
   #rejectSyncs(reason: unknown): void {
@@ -205,8 +211,8 @@ class SubscriptionState {
     this.#waitersOfNextSync.clear();
   }
 
-  #terminate(reason: unknown, status: 'ended' | 'denied' = 'ended'): void {
-    this.#termination = { reason, status };
+  #terminate(reason: unknown): void {
+    this.#termination = { reason };
     this.#stopListening();
     this.#streams.remove(this.#stream);
     this.mirror.end();

@@ -1,7 +1,12 @@
 /** Keeps a subscription to one key going. While there is none, the caller has to poll. */
 import type { Clock } from '../base/clock.ts';
 import type { Copy, Item } from '../client/api.ts';
-import { RESUBSCRIBE_DELAY_MS } from '../client/nodes/timers.ts';
+
+/**
+ * The delay before a subscription that has ended is replaced. The causes last a while, such as a limit or a
+ * revoked permission, and a client may watch thousands of keys.
+ */
+const RESUBSCRIBE_DELAY_MS = 10_000;
 
 interface ItemWatch {
   readonly key: string;

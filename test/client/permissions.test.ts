@@ -196,20 +196,6 @@ describe('a client with a password', () => {
 });
 
 describe('when a permission is revoked', () => {
-  it('a subscription ends as denied, reports why, and is not retried', async () => {
-    const { connectAs, reload, denialCount } = await serve();
-    const store = connectAs('reader');
-    const onError = vi.fn();
-    store.on('error', onError);
-    const mirror = await store.follow('shop:');
-    reload({ ...USERS, reader: {} });
-    for await (const changes of mirror) expect(changes.size).toBe(0);
-    expect(mirror).toMatchObject({ status: 'denied', lastError: REFUSED });
-    await expect(mirror.current()).rejects.toMatchObject(REFUSED);
-    expect(onError).toHaveBeenCalledWith(expect.objectContaining(REFUSED));
-    expect(denialCount()).toBe(1);
-  });
-
   it('a denied retry of a write that may have been applied is OUTCOME_UNKNOWN', async () => {
     const denial = answers('CLIENT_ERROR permission denied: user shop lacks write permission for key "a"');
     const client = clientOf([await fakeNode(dies), await fakeNode(denial)]);

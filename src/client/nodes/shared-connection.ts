@@ -23,6 +23,8 @@ export interface SharedStream extends StreamEvents {
   readonly turn?: TurnRequest | undefined;
   /** Whether the subscription may have a connection of its own if it cannot share one. If not, it ends instead. */
   readonly mayFallBack: boolean;
+  /** The user may not read the items. Unless the caller removes the subscription, it is retried. */
+  onDenied(error: RaftkvError): void;
   /** The subscription cannot continue, so the caller must remove it. */
   onEnded(reason: unknown): void;
   /** The node is alive, but has not yet sent everything that this subscription is waiting for. */
@@ -38,6 +40,8 @@ interface ConnectionOwner {
   onRefused(stream: SharedStream, reason: string): void;
   /** The user is at their limit, and the subscription has been removed. */
   onUserAtLimit(stream: SharedStream, error: RaftkvError): void;
+  /** The user may not read the items, and the subscription has been removed. */
+  onDenied(stream: SharedStream, error: RaftkvError): void;
   onClosed(error: RaftkvError): void;
 }
 
@@ -161,7 +165,7 @@ export class SharedConnection {
     const { line } = reply;
     const stream = this.#membersById.get(this.#requesterIds.shift() ?? 0)?.stream;
     if (line === 'MN') stream?.onLine(reply);
-    else if (isDenial(line)) stream?.onDenied(permissionDeniedError(line));
+    else if (isDenial(line)) this.#handleDenial(stream, line);
     else if (line === TOO_MANY_USER_SUBSCRIPTIONS) {
       if (stream === undefined) return;
       this.remove(stream);
@@ -181,14 +185,20 @@ export class SharedConnection {
     if (word === 'ID') this.#updatedId = Number(line.slice(3));
     else if (word === 'HB') this.#handleHeartbeat(line.slice(3));
     else if (word === 'PS') this.#send('mn', 0);
-    else if (word === 'DN') {
-      this.#membersById.get(Number.parseInt(line.slice(3), 10))?.stream.onDenied(permissionDeniedError(line));
-    } else {
+    else if (word === 'DN') this.#handleDenial(this.#membersById.get(Number.parseInt(line.slice(3), 10))?.stream, line);
+    else {
       // Updates keep arriving until the node has received an `unfollow`.
       const member = this.#membersById.get(this.#updatedId);
       if (member !== undefined && word === 'EN') member.positionCountAtEnd = this.#positionCount;
       member?.stream.onLine(reply);
     }
+  }
+
+  /** As a member, it would take the position of later heartbeats, and resume after the changes that it has missed. */
+  #handleDenial(stream: SharedStream | undefined, line: string): void {
+    if (stream === undefined) return;
+    this.remove(stream);
+    this.#owner.onDenied(stream, permissionDeniedError(line));
   }
 
   #handleHeartbeat(position: string): void {

@@ -2,6 +2,7 @@
  * Keeps all subscriptions of a client on one connection, and moves them to the next node after every failure.
  *
  * If the node is at its limit, a subscription falls back to a connection of its own (`subscription-stream.ts`).
+ * One that is denied, or over its user's limit, is retried on the shared connection, without disturbing the others.
  */
 import type { RaftkvError } from '../../base/errors.ts';
 import { notDoneError, unreachableError } from './outcomes.ts';
@@ -18,7 +19,10 @@ import { IdleTimer } from './timers.ts';
 const LINGER_MS = 5000;
 /** The pause after losing a connection that carried no subscription, while others have connections of their own. */
 const RECONNECT_DELAY_MS = 1000;
-/** How often subscriptions over their user's limit are retried. Like `LINGER_MS`, less than the heartbeat timeout. */
+/**
+ * How often refused subscriptions are retried. If the connection has no others, it gets no heartbeats, and only the
+ * replies to these retries keep it from timing out.
+ */
 const RETRY_DELAY_MS = 5000;
 /** Bounds how long a lock's waiter misses its turns because its node is frozen. */
 const PING_INTERVAL_MS = 1000;
@@ -28,7 +32,7 @@ export class SharedStreams {
   readonly #closing: AbortSignal;
   readonly #streams = new Set<SharedStream>();
   readonly #fallbacks = new Map<SharedStream, SubscriptionStream>();
-  /** The subscriptions that the current connection has refused because of their user's limit. */
+  /** The subscriptions that are on no connection, because they were denied or their user is at the limit. */
   readonly #awaitingRetry = new Set<SharedStream>();
   readonly #lockWaiters = new Set<SharedStream>();
   readonly #pingTimer: IdleTimer;
@@ -99,7 +103,12 @@ export class SharedStreams {
         for (const stream of this.#streams) this.#place(stream, connection);
       },
       onRefused: (stream, reason) => this.#fallBack(stream, reason),
-      onUserAtLimit: (stream, error) => this.#retryLater(stream, error),
+      onUserAtLimit: (stream, error) => {
+        // Falling back would turn a leak of subscriptions into a leak of connections.
+        this.#retryLater(stream);
+        stream.onDisconnected(error);
+      },
+      onDenied: (stream, error) => this.#handleDenied(stream, error),
       onClosed: (error) => {
         if (this.#connection === connection) this.#failOver(error);
       },
@@ -121,25 +130,40 @@ export class SharedStreams {
   #place(stream: SharedStream, connection: SharedConnection): void {
     if (connection.state !== 'sharing') return;
     this.#closeFallback(stream);
+    this.#awaitingRetry.delete(stream);
     connection.add(stream);
   }
 
   #fallBack(stream: SharedStream, reason: string): void {
     if (!stream.mayFallBack) stream.onEnded(notDoneError(reason));
-    else if (!this.#fallbacks.has(stream)) this.#fallbacks.set(stream, new SubscriptionStream(this.pool, stream));
+    else if (!this.#fallbacks.has(stream)) this.#openFallback(stream);
   }
 
-  /** Falling back would turn a leak of subscriptions into a leak of connections. */
-  #retryLater(stream: SharedStream, error: RaftkvError): void {
+  #openFallback(stream: SharedStream): void {
+    const onDenied = (error: RaftkvError) => {
+      this.#closeFallback(stream);
+      // If the shared connection has no subscription, it could time out before the retry.
+      this.#connection?.ping();
+      this.#handleDenied(stream, error);
+    };
+    this.#fallbacks.set(stream, new SubscriptionStream(this.pool, { ...stream, onDenied }));
+  }
+
+  #handleDenied(stream: SharedStream, error: RaftkvError): void {
+    this.#retryLater(stream);
+    stream.onDenied(error);
+  }
+
+  /** Call this before notifying the subscription, which removes itself if it is optional or still loading. */
+  #retryLater(stream: SharedStream): void {
     if (this.#awaitingRetry.size === 0) this.#retryTimer.restart();
     this.#awaitingRetry.add(stream);
-    // This ends and removes a subscription that is optional or still loading.
-    stream.onDisconnected(error);
   }
 
+  /** A connection that is not ready yet places all subscriptions once it is. */
   #retry(): void {
-    for (const stream of this.#awaitingRetry) this.#connection?.add(stream);
-    this.#awaitingRetry.clear();
+    const connection = this.#connection;
+    if (connection !== null) for (const stream of this.#awaitingRetry) this.#place(stream, connection);
   }
 
   #closeFallback(stream: SharedStream): void {

@@ -18,7 +18,7 @@ export interface StreamEvents {
   onLine(reply: Reply): void;
   /** The connection was lost, or an attempt to connect has failed. The stream keeps retrying. */
   onDisconnected(error: RaftkvError): void;
-  /** The user may not read the items. Retrying would not help, so the caller must close the stream. */
+  /** The user may not read the items. The node sends nothing more, so the stream must be closed. */
   onDenied(error: RaftkvError): void;
 }
 

@@ -54,12 +54,6 @@ export class IdleTimer {
   }
 }
 
-/**
- * The delay before a subscription that has ended is replaced. The causes last a while, such as a limit or a
- * revoked permission, and a client may watch thousands of keys.
- */
-export const RESUBSCRIBE_DELAY_MS = 10_000;
-
 const BACKOFF_MS_MIN = 100;
 /** Bounds how long a client stays disconnected after the cluster has recovered. */
 const BACKOFF_MS_MAX = 1_000;

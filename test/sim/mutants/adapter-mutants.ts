@@ -106,20 +106,4 @@ export const adapterMutants: readonly Mutant[] = [
     replace: 'data',
     applications: true,
   },
-  {
-    name: 'watch-ends-with-its-grant',
-    fault: "ends unstorage's watch for good when a grant is briefly revoked, as 0.4.0 did",
-    file: 'adapters/keyspace.ts',
-    find: 'if (stopped.aborted) return;',
-    replace: 'return;',
-    applications: true,
-  },
-  {
-    name: 'watch-misses-removal',
-    fault: "does not report the keys that were removed while unstorage's watch had no subscription",
-    file: 'adapters/keyspace.ts',
-    find: 'if (!subscription.items.has(key)) report(key, null);',
-    replace: 'void key;',
-    applications: true,
-  },
 ];

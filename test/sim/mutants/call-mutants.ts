@@ -144,6 +144,14 @@ export const callMutants: readonly Mutant[] = [
     applications: true,
   },
   {
+    name: 'denied-mirror-stays-frozen',
+    fault: 'never retries a subscription that has lost its permission',
+    file: 'client/nodes/shared-streams.ts',
+    find: 'this.#retryLater(stream); stream.onDenied(error);',
+    replace: 'stream.onDenied(error);',
+    applications: true,
+  },
+  {
     name: 'slow-loop-misses-changes',
     fault: 'replaces the changes that a slow loop has not received yet with the next ones',
     file: 'client/mirror.ts',

@@ -76,17 +76,17 @@ export const subscriptionScripts: Scripts = {
     s.equal('the recovered mirror', [mirror.status, mirror.lastError, mirror.items.get('a')], ['connected', null, 1]);
   },
 
-  async 'an abort or a lost permission ends only that subscription'(s) {
+  async 'an abort ends only that subscription, and a lost permission suspends only that one'(s) {
     const { store } = s;
     const controller = new AbortController();
     const { signal } = controller;
     const errors: string[] = [];
     store.on('error', ({ code }) => errors.push(code));
     const mirrors = await Promise.all([store.follow('a', { signal }), store.follow('b'), store.follow('c')]);
-    const loops = Promise.all(mirrors.slice(0, 2).map(collect));
+    const loop = collect(mirrors[0]);
     controller.abort(new OwnError('aborted'));
     await s.grant(['a', 'c']);
-    await s.ends('the loops', loops, 'done', 100);
+    await s.ends('the loop', loop, 'done', 100);
     await s.ends('follow with an aborted signal', store.follow('a', { signal }), signal.reason);
     s.link.receivedBytes = 0;
     await Promise.all([s.other.set('a', 'x'.repeat(2_000)), s.other.set('b', '1'), s.other.set('c', '1')]);
@@ -94,8 +94,15 @@ export const subscriptionScripts: Scripts = {
     s.between('the bytes received', s.link.receivedBytes, 1, 1_999);
     const states = mirrors.map(({ status, items }) => `${status} ${items.size}`);
     s.equal('the mirrors', states, ['ended 0', 'denied 0', 'connected 1']);
-    s.equal('the error events', errors, ['ACCESS_REFUSED']);
     await s.ends('current while denied', mirrors[1].current(), 'ACCESS_REFUSED');
+    // By then, heartbeats have carried positions after the write that the denied mirror has missed.
+    await s.sleep(s.random.between(0, 12_000));
+    s.equal('the error events', errors, ['ACCESS_REFUSED']);
+    if (s.random.chance(0.5)) s.disconnect();
+    await s.grant(['']);
+    await s.sleep(6_000);
+    s.equal('the resumed mirror', [mirrors[1].status, ...mirrors[1].items.keys()], ['connected', 'b']);
+    s.equal('the reported denials', errors.filter((code) => code === 'ACCESS_REFUSED').length, 1);
   },
 
   async "watch reports every client's writes until it ends"(s) {

@@ -42,7 +42,7 @@ function openUnstorage({ client }: Application, prefix: string): Cache {
   };
 }
 
-/** A new subscription is tried every ten seconds, and a silent one is replaced after as long. */
+/** A silent connection is replaced after ten seconds, and a denied subscription is retried sooner. */
 const WATCH_RECOVERY_MS = 11_000;
 
 /** "`watch` reports every application's changes until `storage.dispose()`", whatever happened earlier. */

@@ -100,7 +100,7 @@ export function sharedLists(stage: Stage): Workload {
     let mirror: Subscription<number[]> | undefined;
     let controller = new AbortController();
     app.loop(500, async () => {
-      if (mirror === undefined || mirror.status === 'denied' || app.random.chance(0.1)) {
+      if (mirror === undefined || app.random.chance(0.1)) {
         controller.abort();
         controller = new AbortController();
         const { signal } = controller;
@@ -109,7 +109,8 @@ export function sharedLists(stage: Stage): Workload {
         if (mirror !== undefined) iterate(app, mirror);
       }
       const current = mirror;
-      if (current === undefined) return;
+      // A mirror stays denied until its next retry, and must then have the writes that it has missed.
+      if (current === undefined || current.status === 'denied') return;
       await perform(app, 'current', [], async ({ reads }) => {
         await current.current();
         for (const key of keys) reads.set(key, current.items.get(key) ?? []);
