@@ -192,7 +192,6 @@ export async function work(store, queue, options, handler) {
         else if (!assigned.has(partition)) start(partition);
       }
     }
-    if (workers.status === 'denied') throw workers.lastError;
   } catch (error) {
     if (!stopped.aborted) throw error;
   } finally {
@@ -292,7 +291,6 @@ async function runDueJobs(worker, transact, prefix, signal) {
 
   try {
     for await (const changes of mirror) for (const key of [...changes.keys()].sort()) schedule(key);
-    if (mirror.status === 'denied') throw mirror.lastError;
     failed.signal.throwIfAborted();
   } finally {
     failed.abort();

@@ -340,22 +340,10 @@ export async function registerService(store, name, address) {
 
 /** @param {RaftkvClient} store @param {string} name @param {AbortSignal} [signal] */
 export async function findServices(store, name, signal) {
-  const getItems = guardItems(await store.follow(`service:${keyPart(name)}:`, { signal }));
-  return () => [...getItems().values()].map(({ value }) => value.toString());
-}
-
-/** @param {import('raftkv').Subscription} mirror */
-export function guardItems(mirror) {
-  let hasEnded = false;
-  const waitForEnd = async () => {
-    for await (const _changes of mirror);
-    hasEnded = true;
-  };
-  void waitForEnd();
+  const mirror = await store.follow(`service:${keyPart(name)}:`, { signal });
   return () => {
-    // The status is also 'denied' while the client retries a refused login.
-    if (hasEnded && mirror.status === 'denied') throw mirror.lastError;
-    return mirror.items;
+    if (mirror.status === 'denied') throw mirror.lastError;
+    return [...mirror.items.values()].map(({ value }) => value.toString());
   };
 }
 
@@ -368,8 +356,6 @@ export function guardItems(mirror) {
 export async function followConfig(store, key, onChange, signal) {
   const mirror = await store.followJson(key, { exact: true, signal });
   for await (const changes of mirror) onChange(changes.get(key) ?? null);
-  // The caller would otherwise keep the old value forever.
-  if (mirror.status === 'denied') throw mirror.lastError;
 }
 
 /**
@@ -391,9 +377,11 @@ export function* validEntries(items, onInvalid) {
 /** @param {RaftkvClient} store @param {string} prefix */
 export async function openNearCache(store, prefix) {
   const mirror = await store.follow(prefix);
-  const getItems = guardItems(mirror);
   /** @param {string} key */
-  const get = (key) => getItems().get(key)?.value.toString() ?? null;
+  const get = (key) => {
+    if (mirror.status === 'denied') throw mirror.lastError;
+    return mirror.items.get(key)?.value.toString() ?? null;
+  };
   /** @param {string} key */
   const getNewest = (key) => mirror.current().then(() => get(key));
   return { get, getNewest };

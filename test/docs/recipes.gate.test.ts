@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { setImmediate } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import {
   connect,
@@ -63,28 +62,17 @@ describe('the guides', () => {
   });
 });
 
-describe('after its subscription was denied', () => {
+it('the service list and the near cache throw instead of returning old values, only while they are denied', async () => {
   const lastError = new Error('no read permission');
-  const mirror = { status: 'denied', lastError, items: new Map(), async *[Symbol.asyncIterator]() {} };
-  const denied = { follow: async () => mirror, followJson: async () => mirror };
-
-  it('followConfig rejects', () => expect(recipes.followConfig(denied, 'config', () => {})).rejects.toBe(lastError));
-
-  it('the service list and the near cache throw instead of returning old values', async () => {
-    const [find, cache] = [await recipes.findServices(denied, 'api'), await recipes.openNearCache(denied, 'price:')];
-    await setImmediate();
-    expect(find).toThrow(lastError);
-    expect(() => cache.get('price:tea')).toThrow(lastError);
-  });
-
-  it('they keep returning their values while the client retries a refused login', async () => {
-    const items = new Map([['a', { value: Buffer.from('x') }]]);
-    const retrying = { ...mirror, items, [Symbol.asyncIterator]: () => ({ next: () => new Promise(() => {}) }) };
-    const client = { follow: async () => retrying };
-    const [find, cache] = [await recipes.findServices(client, 'api'), await recipes.openNearCache(client, '')];
-    await setImmediate();
-    expect([find(), cache.get('a')]).toEqual([['x'], 'x']);
-  });
+  const mirror = { status: 'denied', lastError, items: new Map([['a', { value: Buffer.from('x') }]]) };
+  const client = { follow: async () => mirror };
+  const [find, cache] = [await recipes.findServices(client, 'api'), await recipes.openNearCache(client, '')];
+  expect(find).toThrow(lastError);
+  expect(() => cache.get('a')).toThrow(lastError);
+  for (const status of ['reconnecting', 'connected']) {
+    mirror.status = status;
+    expect({ addresses: find(), value: cache.get('a') }).toEqual({ addresses: ['x'], value: 'x' });
+  }
 });
 
 describe('the recipe', () => {

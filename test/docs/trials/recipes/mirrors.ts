@@ -5,7 +5,7 @@ import { recipes } from '../charges.ts';
 import { LARGE_ID, type Table, USER_TEXT } from '../trial.ts';
 import { fill, MANY, NAMES, runUntil, times, valuesOf } from './support.ts';
 
-const { registerService, findServices, guardItems, followConfig, validEntries, openNearCache } = recipes;
+const { registerService, findServices, followConfig, validEntries, openNearCache } = recipes;
 
 const ONLY_READS = 'It only reads, so a repetition changes nothing.';
 const ADDRESS = '10.0.0.7:8080';
@@ -61,18 +61,6 @@ export const MIRRORS: Table = {
       for (const [i, name] of NAMES.entries()) await registerService(store, name, `host-${i}`);
       for (const [i, name] of NAMES.entries()) expect(await addressesOf(store, name)).toEqual([`host-${i}`]);
     },
-  },
-  'examples/recipes.js guardItems': {
-    repeats: ONLY_READS,
-    expires: 'The trials of findServices and openNearCache let items expire under it.',
-    async grows({ store }) {
-      const mirror = await store.follow('item:');
-      const getItems = guardItems(mirror);
-      await fill(store, 'item:');
-      await mirror.current();
-      expect(getItems().size).toBe(MANY);
-    },
-    inputs: 'It takes only a mirror, and looks at none of its keys or values.',
   },
   'examples/recipes.js followConfig': {
     repeats: ONLY_READS,
