@@ -161,8 +161,8 @@ export interface Copy<Value = Item> extends AsyncIterable<ReadonlyMap<string, Va
 export interface Subscription<Value = Item> extends Copy<Value> {
   /**
    * `reconnecting` and `denied` mean that `items` may be stale. The client keeps retrying, even if the login is
-   * refused. Only if the user has lost the permission to read the items does the subscription end, as `denied`.
-   * It is `ended` once its signal is aborted or the client is closed.
+   * refused or the user has lost the permission to read the items. It is `ended` once its signal is aborted or the
+   * client is closed.
    */
   readonly status: 'connected' | 'reconnecting' | 'denied' | 'ended';
   /** Why the subscription is `reconnecting` or `denied`; null while it is connected. */

@@ -20,7 +20,7 @@ const pay = (order: object | null) => ({ ...order, paid: true });
 /** Moves the fields out of their object. */
 const nest = (order: object | null) => ({ order: { ...order } });
 
-type Order = { items: { n?: number | undefined }[] };
+type Order = { items?: { n?: number }[] };
 
 describe('a JSON fraction that a double cannot hold', () => {
   const ORDER = '{"id":1.234567890123456789,"paid":false}';
@@ -36,8 +36,8 @@ describe('a JSON fraction that a double cannot hold', () => {
   ])('is kept in its place, and refused in another: %s', async (number) => {
     const stored = `{"note":"a \\" b \\\\","items":[{"n":${number}}]}`;
     await store.set('order', stored);
-    const copy = (order: Order | null) => ({ ...order, copy: order?.items[0]?.n });
-    await expect(store.updateJson('order', copy)).rejects.toMatchObject(refusalOf('order'));
+    const copy = (order: Order | null) => ({ ...order, copy: order?.items?.[0]?.n });
+    await expect(store.updateJson<Order>('order', copy)).rejects.toMatchObject(refusalOf('order'));
     const copying = store.transact(async ({ getJson, setJson }) => setJson('order', copy(await getJson('order'))));
     await expect(copying).rejects.toMatchObject(refusalOf('order'));
     const asText = store.transact(async ({ getJson, set }) => set('order', JSON.stringify(await getJson('order'))));

@@ -66,20 +66,15 @@ const isDouble = (spelling: string) =>
   decimalOf(spelling).replace(/^-|e.*/g, '').length <= 17 && ![0, Infinity].includes(Math.abs(Number(spelling)));
 
 describe.each([
-  { hook: 'no hook', toJSON: undefined },
-  { hook: 'a hook that returns text', toJSON: BigInt.prototype.toString },
-  {
-    hook: 'a hook that returns a number',
-    toJSON(this: bigint) {
-      return Number(this);
-    },
-  },
-])('with $hook as BigInt.prototype.toJSON', ({ toJSON }) => {
+  { hook: 'no hook', convert: undefined },
+  { hook: 'a hook that returns text', convert: String },
+  { hook: 'a hook that returns a number', convert: Number },
+])('with $hook as BigInt.prototype.toJSON', ({ convert }) => {
   beforeEach(() => {
-    if (toJSON === undefined) return;
+    if (convert === undefined) return;
     Object.assign(BigInt.prototype, {
-      toJSON(this: bigint) {
-        return toJSON.call(this);
+      toJSON() {
+        return convert(this);
       },
     });
   });
