@@ -6,23 +6,13 @@ import { isUtf8 } from 'node:buffer';
 import { previewValue } from '../base/errors.ts';
 import { fromJson, type Spell, toJson, tokensOf } from './json.ts';
 import { failureError } from './nodes/outcomes.ts';
-import { StoredDigits } from './stored-digits.ts';
-
-/** C's `%.17g` writes every double with this many digits, although most need fewer. */
-const DOUBLE_DIGITS_MAX = 17;
-
-/** A stored number that is certainly more than a spelling of a double. */
-interface RoundedNumber {
-  readonly key: string;
-  readonly stored: string;
-}
+import { type RoundedNumber, StoredDigits } from './stored-digits.ts';
 
 /** The values that one run of an application's function has received. Each check throws REQUEST_REFUSED. */
 export class DecodedValues {
   /** A key whose value is not UTF-8. */
   #binaryKey: string | undefined;
   readonly #digits = new StoredDigits();
-  readonly #rounded: RoundedNumber[] = [];
 
   /** Returns null for a missing value. */
   text(key: string, value: Buffer | null | undefined): string | null {
@@ -35,8 +25,7 @@ export class DecodedValues {
   json(key: string, value: Buffer | null | undefined): ReturnType<typeof fromJson> {
     const text = this.text(key, value);
     const parsed = fromJson(key, text);
-    for (const stored of this.#digits.remember(key, text ?? 'null', parsed))
-      if (isRoundedFraction(stored)) this.#rounded.push({ key, stored });
+    if (text !== null) this.#digits.remember(key, text, parsed);
     return parsed;
   }
 
@@ -50,13 +39,14 @@ export class DecodedValues {
 
   /** Refuses a value that has what decoding has put in place of stored data. */
   checkWrite(value: Uint8Array): Uint8Array {
+    const rounded = this.#digits.findRounded();
     // Bytes that are not UTF-8 were not made from decoded text.
-    if ((this.#binaryKey === undefined && this.#rounded.length === 0) || !isUtf8(value)) return value;
+    if ((this.#binaryKey === undefined && rounded.length === 0) || !isUtf8(value)) return value;
     const text = Buffer.from(value).toString();
     this.#checkText(text);
     const written = new Set(Array.from(tokensOf(text), ({ token }) => token));
     // A write that still has the stored number was made from the text.
-    const lost = this.#rounded.find(({ stored }) => written.has(roundedOf(stored)) && !written.has(stored));
+    const lost = rounded.find(({ stored }) => written.has(roundedOf(stored)) && !written.has(stored));
     if (lost !== undefined) throw roundingError(lost);
     return value;
   }
@@ -77,7 +67,9 @@ export class DecodedValues {
   }
 
   #stringifyChecked(key: string, value: unknown, keepDigits: Spell): string {
-    const roundedByDouble = new Map<unknown, RoundedNumber>(this.#rounded.map((each) => [Number(each.stored), each]));
+    const roundedByDouble = new Map<unknown, RoundedNumber>(
+      this.#digits.findRounded().map((each) => [Number(each.stored), each]),
+    );
     let lost: RoundedNumber | undefined;
     const text = toJson(key, value, (holder, name, field) => {
       const digits = keepDigits(holder, name, field);
@@ -87,13 +79,6 @@ export class DecodedValues {
     if (lost !== undefined) throw roundingError(lost);
     return text;
   }
-}
-
-function isRoundedFraction(token: string): boolean {
-  const [, mantissa] = /^-?(\d+(?=[.eE])[\d.]*)/.exec(token) ?? [];
-  const digits = /[1-9](?:\d*[1-9])?/.exec(mantissa?.replace('.', '') ?? '')?.[0];
-  if (digits === undefined) return false;
-  return digits.length > DOUBLE_DIGITS_MAX || Number(token) === 0 || !Number.isFinite(Number(token));
 }
 
 const FRACTION_REMEDY =

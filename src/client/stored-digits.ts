@@ -6,58 +6,61 @@
  * one double. A place is a field of an object that was read, wherever that object has moved, or else the same path in
  * the same item. A `bigint` is recognized by its value, which is exact.
  */
-import { isUnsafeInteger, replaceTokens, type Spell } from './json.ts';
+import { fromJson, isUnsafeInteger, replaceTokens, type Spell } from './json.ts';
 
 /** Has the shape of a stored object or array, with the digits of each double in its place, and no other strings. */
 type Digits = Record<string, unknown>;
 
-/**
- * Capture the numbers that writing could spell differently: those with many digits, and those with an exponent, such
- * as `1e17`, which would become an integer. The class is repeated, because V8 is slow at `\d{16}`.
- */
-const FRAGILE_NUMBERS = [
-  new RegExp(`[-:,[ \\t\\r\\n](${'[\\d.]'.repeat(16)}[\\d.eE+-]*)`, 'g'),
-  /[eE][+-]?\d+(?=\s*[,\]}])(?<=[-:,[\s]([\d.]+[eE][+-]?\d+))/g,
-];
+/** A shorter number without an exponent keeps its value as a double. Repeated, because V8 is slow at `\d{16}`. */
+const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
+const LONG_NUMBERS = new RegExp(`[-:,[ \\t\\r\\n](${MANY_DIGITS.source}[\\d.eE+-]*)`, 'g');
+/** Such as `1e400`, which is out of range, and `1e17`, which would be written as an integer. */
+const NUMBERS_WITH_EXPONENT = /[eE][+-]?\d+(?=\s*[,\]}])(?<=[-:,[\s]([\d.]+[eE][+-]?\d+))/g;
+/** C's `%.17g` writes every double with this many digits, although most need fewer. */
+const DOUBLE_DIGITS_MAX = 17;
+
+interface Read {
+  readonly key: string;
+  readonly text: string;
+  readonly hasManyDigits: boolean;
+  /**
+   * The objects and arrays that the application has received, in the order of `containersOf`. Without many digits, this
+   * is only the outermost, because listing them all would slow down every read.
+   */
+  readonly received: readonly object[];
+}
+
+/** A stored fraction that is certainly more than a spelling of a double. */
+export interface RoundedNumber {
+  readonly key: string;
+  readonly stored: string;
+}
 
 export class StoredDigits {
+  /** Searched only at a write, so that a transaction that only reads pays next to nothing. */
+  readonly #unsearched: Read[] = [];
+  readonly #rounded: RoundedNumber[] = [];
   readonly #bigints = new Set<bigint>();
   /** Each item's value is the field `''` of its root, as it is for the replacer of `JSON.stringify`. */
   readonly #rootsByKey = new Map<string, Digits>();
   readonly #digitsByObject = new Map<object, Digits>();
   #hasDigits = false;
 
-  /**
-   * Call this before the application can change `value`, which is the parsed `text`. Returns the stored digits of the
-   * doubles that `JSON.stringify` would spell differently.
-   */
-  remember(key: string, text: string, value: unknown): string[] {
-    this.#rootsByKey.delete(key);
-    if (!hasFragileNumber(text)) {
-      // If it is written to another key, it must not get the digits of the value that it replaces.
-      if (isContainer(value)) this.#digitsByObject.set(value, {});
-      return [];
-    }
-    this.#hasDigits = true;
-    const root = { '': JSON.parse(replaceTokens(text, (token) => (/^[-\d]/.test(token) ? `"${token}"` : undefined))) };
-    this.#rootsByKey.set(key, root);
-    const respelled: string[] = [];
-    const containers: [object, Digits][] = [[{ '': value }, root]];
-    for (const [container, digits] of containers) {
-      this.#digitsByObject.set(container, digits);
-      for (const [name, field] of Object.entries(container)) {
-        const stored = digits[name];
-        if (isContainer(stored)) containers.push([field, stored]);
-        else if (typeof field !== 'number') digits[name] = undefined;
-        else if (isRespelled(`${stored}`)) respelled.push(`${stored}`);
-        if (typeof field === 'bigint') this.#bigints.add(field);
-      }
-    }
-    return respelled;
+  /** Call this before the application can change `value`, which is the parsed `text`. */
+  remember(key: string, text: string, value: unknown): void {
+    const hasManyDigits = MANY_DIGITS.test(text);
+    const received = hasManyDigits ? containersOf(value) : [value].filter(isContainer);
+    this.#unsearched.push({ key, text, hasManyDigits, received });
+  }
+
+  findRounded(): readonly RoundedNumber[] {
+    this.#search();
+    return this.#rounded;
   }
 
   /** Returns the speller for one write of `key`, or undefined if no value that was read needs one. */
   createSpeller(key: string): Spell | undefined {
+    this.#search();
     if (!this.#hasDigits) return undefined;
     // An object may appear at several paths, but `JSON.stringify` finishes one before it enters the next.
     const entered = new Map<object, Digits | undefined>();
@@ -71,13 +74,49 @@ export class StoredDigits {
       return typeof stored === 'string' && Object.is(Number(stored), value) ? stored : undefined;
     };
   }
+
+  #search(): void {
+    for (const read of this.#unsearched.splice(0)) {
+      this.#rootsByKey.delete(read.key);
+      const digits = hasFragileNumber(read) ? this.#collectDigits(read) : [];
+      // Also without digits, so that an object gets none from the one that it replaces.
+      for (const [index, object] of read.received.entries()) this.#digitsByObject.set(object, digits[index] ?? {});
+    }
+  }
+
+  /** Returns the digits of each object and array, in the order of `containersOf`. */
+  #collectDigits({ key, text }: Read): Digits[] {
+    const root = { '': JSON.parse(replaceTokens(text, (token) => (/^[-\d]/.test(token) ? `"${token}"` : undefined))) };
+    this.#rootsByKey.set(key, root);
+    this.#hasDigits = true;
+    const allDigits = containersOf(root);
+    for (const [index, container] of containersOf({ '': fromJson(key, text) }).entries()) {
+      const digits = allDigits[index] ?? {};
+      for (const [name, field] of Object.entries(container)) {
+        const stored = digits[name];
+        if (typeof field === 'bigint') this.#bigints.add(field);
+        if (typeof stored !== 'string') continue;
+        if (typeof field !== 'number') digits[name] = undefined;
+        else if (isRoundedFraction(stored)) this.#rounded.push({ key, stored });
+      }
+    }
+    return allDigits.slice(1);
+  }
+}
+
+/** Returns the objects and arrays of a parsed value, level by level. */
+function containersOf(value: unknown): Digits[] {
+  const containers = [value].filter(isContainer);
+  for (const container of containers)
+    for (const field of Object.values(container)) if (isContainer(field)) containers.push(field);
+  return containers;
 }
 
 /** Spares most texts the slow scanner, including those with the long fractions that JavaScript writes. */
-function hasFragileNumber(text: string): boolean {
+function hasFragileNumber({ text, hasManyDigits }: Read): boolean {
   // The brackets let the patterns find a value that is only a number.
   const enclosed = `[${text}]`;
-  for (const pattern of FRAGILE_NUMBERS)
+  for (const pattern of hasManyDigits ? [LONG_NUMBERS, NUMBERS_WITH_EXPONENT] : [NUMBERS_WITH_EXPONENT])
     for (const [, number = ''] of enclosed.matchAll(pattern))
       if (isUnsafeInteger(number) || isRespelled(number)) return true;
   return false;
@@ -99,6 +138,13 @@ function withoutDoubtfulElements(value: object, stored: unknown): Digits | undef
   const isCertain = (digits: unknown) =>
     typeof digits !== 'string' || [...(displaced.get(Number(digits)) ?? [])].every((other) => other === digits);
   return Object.fromEntries([...stored.entries()].filter(([, digits]) => isCertain(digits)));
+}
+
+function isRoundedFraction(token: string): boolean {
+  const [, mantissa] = /^-?(\d+(?=[.eE])[\d.]*)/.exec(token) ?? [];
+  const digits = /[1-9](?:\d*[1-9])?/.exec(mantissa?.replace('.', '') ?? '')?.[0];
+  if (digits === undefined) return false;
+  return digits.length > DOUBLE_DIGITS_MAX || Number(token) === 0 || !Number.isFinite(Number(token));
 }
 
 function isRespelled(number: string): boolean {

@@ -124,6 +124,8 @@ describe.each([
     const reversal = (indexes: number[]) => indexes.reverse();
     await assert(
       fc.asyncProperty(numbers, fc.constantFrom(...REARRANGEMENTS, reversal), async (spellings, rearrange) => {
+        // A short number at the edge of a double's range is kept only at its path.
+        fc.pre(!spellings.some((spelling) => /e.?\d{3}/i.test(spelling)));
         const order = rearrange([...spellings.keys()], spellings);
         for (const update of Object.values(UPDATES)) {
           await store.set('a', `[${spellings.map((spelling) => `{"n":${spelling}}`)}]`);
