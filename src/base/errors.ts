@@ -74,7 +74,8 @@ export type ErrorReason =
   | 'NOT_A_NUMBER'
   | 'INVALID_JSON'
   | 'LOSSY_VALUE'
-  | 'OUT_OF_BOUNDS';
+  | 'OUT_OF_BOUNDS'
+  | 'ID_REUSED';
 
 export const LIMIT_REMEDIES: Record<LimitReason, string> = {
   STORE_FULL: 'Delete items, or raise limits.storeBytesMax on every node.',

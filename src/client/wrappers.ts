@@ -9,13 +9,14 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
 import { PAGE_ITEMS_MAX } from './listing.ts';
+import type { SendOptions } from './nodes/call.ts';
 import type { Failure } from './nodes/outcomes.ts';
 import type { TurnRequest } from './nodes/shared-connection.ts';
 
 /** In the global registry, so that the package's ES module and CommonJS builds recognize each other's clients. */
 const ORIGINAL_CLIENT = Symbol.for('raftkv.OriginalClient');
 /** The number changes with the interface, because an application may mix versions of the package. */
-const INTERNALS = Symbol.for('raftkv.ClientInternals.6');
+const INTERNALS = Symbol.for('raftkv.ClientInternals.7');
 const EMIT_ERROR = Symbol.for('raftkv.EmitError');
 const FIND_OUTAGE = Symbol.for('raftkv.FindOutage');
 /** Marks the options of a `cas` that only renews an item. It survives a wrapper's `{ ...options }`. */
@@ -64,6 +65,16 @@ export interface NewItem {
   readonly onSent?: () => void;
 }
 
+/** A bounded addition to the counter `key`, and the item that records it. */
+export interface MarkedSum {
+  readonly marker: string;
+  readonly value: string;
+  readonly ttlSeconds: number;
+  readonly key: string;
+  readonly by: number | bigint;
+  readonly min: number;
+}
+
 /** What locks, holds, counters and adapters need beyond the public methods. */
 interface ClientInternals {
   /** These wait for none of the application's calls. See `upkeep-sender.ts`. */
@@ -81,6 +92,8 @@ interface ClientInternals {
   followShared(key: string, signal: AbortSignal): Promise<Copy>;
   /** Reads a counter, and increments it unless `validate` throws. It takes its place among the key's calls at once. */
   incrIfValid(key: string, by: bigint, validate: (text: string | null) => void, options?: CallOptions): Promise<bigint>;
+  /** Commits the marker and the sum without reading first. Returns false, and changes nothing, if the marker exists. */
+  sumIfUnmarked(sum: MarkedSum, options?: SendOptions): Promise<boolean>;
   countWaiters(key: string): Promise<number>;
   /** Like `keys`, with the flags of each item. */
   listFlags(prefix: string): AsyncGenerator<[key: string, flags: number]>;

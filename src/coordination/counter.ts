@@ -68,7 +68,10 @@ function addToText(key: string, text: string | null, by: bigint): string {
 }
 
 /** Trailing spaces are not a suffix: the server pads a number that gets shorter. */
-function parseCounterText(key: string, text: string | null): { readonly total: bigint; readonly suffix: string } {
+export function parseCounterText(
+  key: string,
+  text: string | null,
+): { readonly total: bigint; readonly suffix: string } {
   const [, digits, suffix = ''] = /^(-?\d+)(?: (.*))?$/.exec(text?.trimEnd() ?? '0') ?? [];
   if (digits === undefined)
     throw failureError('REQUEST_REFUSED', {

@@ -1,6 +1,7 @@
 /**
- * Locks, elections, ephemeral items and counters. They work with any `Client`, including an application's wrapper.
- * What the calls on one client share is in its `Context`, which is looked up here and passed down.
+ * Locks, elections, ephemeral items, counters, idempotent requests and periodic jobs. They work with any `Client`,
+ * including an application's wrapper. What the calls on one client share is in its `Context`, which is looked up here
+ * and passed down.
  */
 import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
@@ -8,24 +9,29 @@ import { lockValueOf } from '../base/lock-id.ts';
 import type { CallOptionsOrIgnored, Client } from '../client/api.ts';
 import {
   asRequired,
+  asSecret,
   checkClient,
   checkFunction,
+  checkKey,
   checkOptions,
   describeType,
   type OptionRules,
   SECONDS_RULE,
   SIGNAL_RULE,
   TEXT_RULE,
+  UINT64_MAX,
 } from '../client/arguments.ts';
 import { diagnoseAbort, runInScope } from '../client/calls.ts';
 import { checkUnused } from '../client/unused-arguments.ts';
 import { clientPrefixOf, findOutageOf, getWithOptions } from '../client/wrappers.ts';
 import { attributeErrors } from './call-errors.ts';
 import { signalOptionOf } from './call-options.ts';
+import { chargeOnce } from './charge.ts';
 import { createContext } from './context.ts';
 import { type Counter, createCounter } from './counter.ts';
 import { type Leadership, type LeadOptions, runForLeadership } from './election.ts';
 import { type Hold, type HoldOptions, holdItem } from './hold.ts';
+import type { AsJson } from './json-type.ts';
 import {
   type Fenced,
   type FencedLock,
@@ -37,8 +43,24 @@ import {
   type WaitOptions,
 } from './lock.ts';
 import { type WaitContext, waitForLock } from './lock-waiter.ts';
+import { type PeriodOptions, runPeriodically } from './periodic.ts';
+import { REQUEST_OPTION_RULES, type RequestOptions } from './request-ids.ts';
+import { commitOnce, type RunOnceOptions } from './run-once.ts';
 
-export type { Counter, Fenced, Hold, Leadership, LeadOptions, Lock, LockOptions, WaitOptions };
+export type {
+  AsJson,
+  Counter,
+  Fenced,
+  Hold,
+  Leadership,
+  LeadOptions,
+  Lock,
+  LockOptions,
+  PeriodOptions,
+  RequestOptions,
+  RunOnceOptions,
+  WaitOptions,
+};
 
 /** The value is sent to every candidate, and a leader without a subscription polls it. */
 const LEADER_VALUE_BYTES_MAX = 1024;
@@ -50,6 +72,21 @@ const WAIT_OPTION_RULES: OptionRules<WaitOptions> = {
     expectation: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
     accepts: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
   },
+};
+
+const RUN_ONCE_OPTION_RULES: OptionRules<RunOnceOptions> = {
+  scope: asRequired({
+    expectation: 'text, a finite number or a bigint',
+    accepts: (value) => typeof value === 'string' || typeof value === 'bigint' || Number.isFinite(value),
+  }),
+  ...REQUEST_OPTION_RULES,
+  fingerprint: asSecret(TEXT_RULE),
+};
+const PERIOD_OPTION_RULES: OptionRules<PeriodOptions> = {
+  periodMs: asRequired({ ...SECONDS_RULE, expectation: 'a whole number of milliseconds from 1' }),
+  ttlSeconds: SECONDS_RULE,
+  signal: SIGNAL_RULE,
+  onError: { expectation: 'a function', accepts: (value) => typeof value === 'function' },
 };
 
 /** The application may own the client object, so the context cannot be stored on it. */
@@ -188,4 +225,75 @@ export function counter(client: Client, key: string): Counter {
   checkUnused('counter', 2, arguments);
   checkClient(client);
   return createCounter(client, key);
+}
+
+/** What the `transact` of `Store` passes to its function: a `TransactionContext`, unless `Store` is a wrapper. */
+type TransactionOf<Store extends Client> = Parameters<Parameters<Store['transact']>[0]>[0];
+
+/**
+ * Commits `work` once for a scope and id, and returns its result to every repetition. The result is stored as JSON, and
+ * the first call gets it in that form too. `work` is the function of a transaction, so it may run more than once, and
+ * must have no side effects. If it fails, nothing is stored, and the request can be tried again.
+ * @throws what `work` throws; RaftkvError as `transact` does, or REQUEST_REFUSED with the reason `ID_REUSED`
+ */
+export async function runOnce<Store extends Client, Result>(
+  client: Store,
+  options: RunOnceOptions,
+  work: (transaction: TransactionOf<Store>) => Result | PromiseLike<Result>,
+): Promise<AsJson<Result>> {
+  checkUnused('runOnce', 3, arguments);
+  checkTransactingClient(client);
+  checkOptions(options, RUN_ONCE_OPTION_RULES);
+  checkFunction('work', work);
+  return commitOnce<AsJson<Result>>(client, options, work);
+}
+
+/**
+ * Takes `amount` from the counter `key` once for each id, and returns the balance. That can include later charges.
+ * @throws RaftkvError as `Client` does. REQUEST_REFUSED has the reason `OUT_OF_BOUNDS` if too little is left, and
+ * `ID_REUSED` if the id was used for another amount.
+ */
+export async function charge(
+  client: Client,
+  key: string,
+  amount: number | bigint,
+  options: RequestOptions,
+): Promise<bigint> {
+  checkUnused('charge', 4, arguments);
+  checkTransactingClient(client);
+  checkKey(key, clientPrefixOf(client));
+  // A negative amount would raise the balance, and pass its bound.
+  if (!(typeof amount === 'bigint' || Number.isSafeInteger(amount)) || amount < 0 || amount > UINT64_MAX) {
+    const message = `amount must be a whole number from 0, or a bigint from 0 to 2^64 - 1, not ${previewValue(amount)}`;
+    throw new RaftkvError('REQUEST_INVALID', message, 'Count money in cents. To add to a balance, use runOnce.');
+  }
+  checkOptions(options, REQUEST_OPTION_RULES);
+  return chargeOnce(client, key, BigInt(amount), options);
+}
+
+/**
+ * Runs `job` once per period, on one of the servers that make this call. `job` is the function of a transaction, and
+ * gets the time at which the run was due. Missed and failed runs are made up, in order. Resolves when `signal` is
+ * aborted or the client is closed. Keeps retrying while no node is reachable.
+ * @throws what `onError` throws; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
+ */
+export async function runEveryPeriod<Store extends Client>(
+  client: Store,
+  name: string | number | bigint,
+  options: PeriodOptions,
+  job: (transaction: TransactionOf<Store>, date: Date) => unknown,
+): Promise<void> {
+  checkUnused('runEveryPeriod', 4, arguments);
+  checkTransactingClient(client);
+  checkOptions(options, PERIOD_OPTION_RULES);
+  checkFunction('job', job);
+  return runPeriodically(contextOf(client), name, options, job);
+}
+
+/** A transaction passes `checkClient`, because it has a `getItem` too. */
+function checkTransactingClient(client: Client): void {
+  checkClient(client);
+  if (typeof client.transact === 'function') return;
+  const message = 'the first argument must be what connect returned, and this one has no transact';
+  throw new RaftkvError('REQUEST_INVALID', message, 'Pass the client instead of a transaction.');
 }

@@ -139,6 +139,12 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
 
 const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library> => {
   const clients = [undefined, null, 5, {}, '127.0.0.1'];
+  const request = { id: 'a', ttlSeconds: 1 };
+  const wrongRequest = {
+    id: [undefined, null, '', {}, ['a'], true, 0.5, 2 ** 53, Number.NaN, Promise.resolve('a')],
+    ttlSeconds: [undefined, ...SECONDS],
+    signal: [5, null, {}],
+  };
   return {
     connect: {
       right: [{ nodes: ['127.0.0.1'] }],
@@ -176,6 +182,46 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
       wrong: [clients, KEYS, VALUES, [undefined, {}, ...options<LockOptions>({ ttlSeconds: SECONDS })]],
     },
     counter: { right: [client, 'a'], wrong: [clients, KEYS] },
+    runOnce: {
+      right: [client, { scope: 'a', ...request }, work],
+      wrong: [
+        clients,
+        [
+          undefined,
+          request,
+          ...options<library.RunOnceOptions>(
+            { ...wrongRequest, scope: [null, {}, Number.NaN], fingerprint: [5, null, {}] },
+            { scope: 'a', ...request },
+          ),
+        ],
+        FUNCTIONS,
+      ],
+    },
+    charge: {
+      right: [client, 'a', 0, request],
+      wrong: [
+        clients,
+        KEYS,
+        [undefined, -1, -1n, 0.5, '1', Number.NaN, 2 ** 53, 2n ** 64n],
+        [undefined, {}, ...options<library.RequestOptions>(wrongRequest, request)],
+      ],
+    },
+    runEveryPeriod: {
+      right: [client, 'a', { periodMs: 1, signal: AbortSignal.abort() }, work],
+      wrong: [
+        clients,
+        [undefined, null, {}, Number.NaN],
+        [
+          undefined,
+          {},
+          ...options<library.PeriodOptions>(
+            { periodMs: [0, -1, 0.5, '5', 5n, Infinity], ttlSeconds: SECONDS, signal: [5, {}], onError: [5, null] },
+            { periodMs: 1 },
+          ),
+        ],
+        FUNCTIONS,
+      ],
+    },
     startNode: {
       right: [{ id: 1, config: '/missing' }],
       wrong: [

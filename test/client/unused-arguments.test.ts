@@ -48,8 +48,8 @@ describe('one argument too many is refused', () => {
       {
         1: 'keyPart parseJson stringifyJson startNode startCluster',
         2: 'connect counter',
-        3: 'currentLeader',
-        4: 'lock tryLock lead hold',
+        3: 'currentLeader runOnce',
+        4: 'lock tryLock lead hold charge runEveryPeriod',
       },
     );
   });

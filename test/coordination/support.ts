@@ -1,8 +1,8 @@
 /** The coordination functions, on a clock that the test chooses. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { expect } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import type { Clock } from '../../src/base/clock.ts';
-import type { Client } from '../../src/client/api.ts';
+import type { CallTrace, Client } from '../../src/client/api.ts';
 import { internalsOf } from '../../src/client/wrappers.ts';
 import { createContext } from '../../src/coordination/context.ts';
 import * as elections from '../../src/coordination/election.ts';
@@ -54,4 +54,16 @@ export async function awaitCalls(action: () => unknown): Promise<void> {
 export async function awaitWaiters(client: Client, key: string, count = 1): Promise<void> {
   const countWaiters = () => internalsOf(client)?.countWaiters(key);
   await expect.poll(countWaiters, { timeout: 60_000, interval: 5 }).toBeGreaterThanOrEqual(count);
+}
+
+/** Returns the traces of the finished calls with this name, which grows until the test ends. */
+export function recordCalls(operation: string): CallTrace[] {
+  const calls: CallTrace[] = [];
+  const onEnd = (message: unknown) => {
+    const call = message as CallTrace;
+    if (call.operation === operation) calls.push(call);
+  };
+  subscribe('tracing:raftkv:call:asyncEnd', onEnd);
+  onTestFinished(() => void unsubscribe('tracing:raftkv:call:asyncEnd', onEnd));
+  return calls;
 }

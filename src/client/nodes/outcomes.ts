@@ -37,6 +37,7 @@ const REMEDIES: Record<ErrorReason, string> = {
   NOT_A_NUMBER: 'Use another key for the counter, or store a number in this one.',
   INVALID_JSON: 'Read the item as text, or store it with setJson.',
   OUT_OF_BOUNDS: 'This is an answer, such as "sold out". Repeating the call helps only after the counter has changed.',
+  ID_REUSED: 'Give each request an id of its own, and repeat a request only with the same data.',
   LOSSY_VALUE: 'Read the bytes with getItem in a transaction, and write bytes. To replace the value, use set.',
 };
 

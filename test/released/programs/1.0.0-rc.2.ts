@@ -547,6 +547,7 @@ export const statuses: Record<ErrorReason, number> = {
   INVALID_JSON: 422,
   LOSSY_VALUE: 422,
   OUT_OF_BOUNDS: 409,
+  ID_REUSED: 422,
 };
 
 export function useWrappers(store: ReturnType<typeof connect>, visits: Counter): void {
