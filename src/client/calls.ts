@@ -1,4 +1,5 @@
 /** What all calls of a client have in common: draining, tracing, aborting, and errors that identify the call. */
+import { AsyncResource } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { unlessAborted } from '../base/abort.ts';
 import { type ErrorCode, type ErrorReason, previewValue, RaftkvError, reasonOf } from '../base/errors.ts';
@@ -69,6 +70,17 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string, sender
       lifecycle.onCallFinished();
     }
   };
+}
+
+/** The asynchronous context in which the package was loaded. Node.js offers no way to enter an empty one. */
+const loadingContext = new AsyncResource('raftkv.background');
+
+/**
+ * For renewals and polls, which outlive the request that has taken a lock, and must not be traced as a part of it. Their
+ * timers keep that request's context, because an application's wrapper may need it.
+ */
+export function inBackground(run: RunCall): RunCall {
+  return (...call) => loadingContext.runInAsyncScope(() => run(...call));
 }
 
 export function runInScope<Result>(

@@ -67,13 +67,12 @@ export class DecodedValues {
   }
 
   #stringifyChecked(key: string, value: unknown, keepDigits: Spell): string {
-    const roundedByDouble = new Map<unknown, RoundedNumber>(
-      this.#digits.findRounded().map((each) => [Number(each.stored), each]),
-    );
+    const roundedByText = new Map(this.#digits.findRounded().map((each) => [roundedOf(each.stored), each]));
     let lost: RoundedNumber | undefined;
     const text = toJson(key, value, (holder, name, field) => {
       const digits = keepDigits(holder, name, field);
-      if (digits === undefined) lost ??= roundedByDouble.get(field);
+      const isUnspelled = digits === undefined && (typeof field === 'number' || field === null);
+      if (isUnspelled && roundedByText.size > 0) lost ??= roundedByText.get(JSON.stringify(field));
       return digits;
     });
     if (lost !== undefined) throw roundingError(lost);

@@ -8,8 +8,26 @@
  */
 import { fromJson, isUnsafeInteger, replaceTokens, type Spell } from './json.ts';
 
-/** Has the shape of a stored object or array, with the digits of each double in its place, and no other strings. */
-type Digits = Record<string, unknown>;
+/** A double in a stored value. */
+class Spelling {
+  readonly digits: string;
+  readonly double: number;
+
+  constructor(digits: string) {
+    this.digits = digits;
+    this.double = Number(digits);
+  }
+}
+
+/** An object or array. In a stored one, each double is a `Spelling`. */
+type Container = Record<string, unknown>;
+
+/** What is known about an object or array that is being written. */
+interface Place {
+  readonly stored: Container | undefined;
+  /** Whether another spelling of this double may have moved to its path. */
+  isDoubtful(spelling: Spelling): boolean;
+}
 
 /** A shorter number without an exponent keeps its value as a double. Repeated, because V8 is slow at `\d{16}`. */
 const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
@@ -42,8 +60,8 @@ export class StoredDigits {
   readonly #rounded: RoundedNumber[] = [];
   readonly #bigints = new Set<bigint>();
   /** Each item's value is the field `''` of its root, as it is for the replacer of `JSON.stringify`. */
-  readonly #rootsByKey = new Map<string, Digits>();
-  readonly #digitsByObject = new Map<object, Digits>();
+  readonly #rootsByKey = new Map<string, Container>();
+  readonly #storedByObject = new Map<object, Container>();
   #hasDigits = false;
 
   /** Call this before the application can change `value`, which is the parsed `text`. */
@@ -62,50 +80,74 @@ export class StoredDigits {
   createSpeller(key: string): Spell | undefined {
     this.#search();
     if (!this.#hasDigits) return undefined;
+    const root: Place = { stored: this.#rootsByKey.get(key), isDoubtful: () => false };
     // An object may appear at several paths, but `JSON.stringify` finishes one before it enters the next.
-    const entered = new Map<object, Digits | undefined>();
+    const places = new Map<object, Place>();
     return (holder, name, value) => {
-      const stored = (entered.has(holder) ? entered.get(holder) : this.#rootsByKey.get(key))?.[name];
-      if (isContainer(value))
-        entered.set(value, withoutDoubtfulElements(value, this.#digitsByObject.get(value) ?? stored));
+      const place = places.get(holder) ?? root;
+      const stored = place.stored?.[name];
+      if (isContainer(value)) places.set(value, this.#placeOf(value, stored, place));
       // `value` is the result of `BigInt.prototype.toJSON`, if the application has defined that.
       const original: unknown = this.#bigints.size > 0 ? Reflect.get(holder, name) : undefined;
       if (typeof original === 'bigint' && this.#bigints.has(original)) return `${original}`;
-      return typeof stored === 'string' && Object.is(Number(stored), value) ? stored : undefined;
+      // Any other null may be what is left of a number that is out of range.
+      if (stored === null && value === null) return 'null';
+      return stored instanceof Spelling && isKept(stored, value) && !place.isDoubtful(stored)
+        ? stored.digits
+        : undefined;
+    };
+  }
+
+  #placeOf(value: Container, storedAtPath: unknown, parent: Place): Place {
+    const own = this.#storedByObject.get(value);
+    const stored = own ?? (isContainer(storedAtPath) ? storedAtPath : undefined);
+    const isDoubtful = own ? () => false : parent.isDoubtful;
+    if (!Array.isArray(value) || !Array.isArray(stored)) return { stored, isDoubtful };
+    // An index does not identify an element, because the array may have been sorted or shortened.
+    const displaced = findDisplacedDigits(stored, value);
+    const received = new Set(value.map((element) => this.#storedByObject.get(element)));
+    return {
+      // An element that is known to be elsewhere has no digits for the one that has taken its index.
+      stored: Object.fromEntries([...stored.entries()].filter(([, element]) => !received.has(element))),
+      isDoubtful(spelling) {
+        const twins = displaced.get(spelling.double);
+        return (twins !== undefined && (twins.size > 1 || !twins.has(spelling.digits))) || isDoubtful(spelling);
+      },
     };
   }
 
   #search(): void {
     for (const read of this.#unsearched.splice(0)) {
       this.#rootsByKey.delete(read.key);
-      const digits = hasFragileNumber(read) ? this.#collectDigits(read) : [];
+      const stored = hasFragileNumber(read) ? this.#parseWithSpellings(read) : [];
       // Also without digits, so that an object gets none from the one that it replaces.
-      for (const [index, object] of read.received.entries()) this.#digitsByObject.set(object, digits[index] ?? {});
+      for (const [index, object] of read.received.entries()) this.#storedByObject.set(object, stored[index] ?? {});
     }
   }
 
-  /** Returns the digits of each object and array, in the order of `containersOf`. */
-  #collectDigits({ key, text }: Read): Digits[] {
-    const root = { '': JSON.parse(replaceTokens(text, (token) => (/^[-\d]/.test(token) ? `"${token}"` : undefined))) };
+  /** Returns the stored objects and arrays, in the order of `containersOf`. */
+  #parseWithSpellings({ key, text }: Read): Container[] {
+    const root = { '': fromJson(key, text) };
     this.#rootsByKey.set(key, root);
     this.#hasDigits = true;
-    const allDigits = containersOf(root);
-    for (const [index, container] of containersOf({ '': fromJson(key, text) }).entries()) {
-      const digits = allDigits[index] ?? {};
+    const quoted = replaceTokens(text, (token) => (/^[-\d]/.test(token) ? `"${token}"` : undefined));
+    const allDigits = containersOf({ '': JSON.parse(quoted) });
+    const containers = containersOf(root);
+    for (const [index, container] of containers.entries()) {
       for (const [name, field] of Object.entries(container)) {
-        const stored = digits[name];
         if (typeof field === 'bigint') this.#bigints.add(field);
-        if (typeof stored !== 'string') continue;
-        if (typeof field !== 'number') digits[name] = undefined;
-        else if (isRoundedFraction(stored)) this.#rounded.push({ key, stored });
+        if (typeof field !== 'number') continue;
+        const digits = `${allDigits[index]?.[name]}`;
+        container[name] = new Spelling(digits);
+        if (isRoundedFraction(digits)) this.#rounded.push({ key, stored: digits });
       }
     }
-    return allDigits.slice(1);
+    return containers.slice(1);
   }
 }
 
 /** Returns the objects and arrays of a parsed value, level by level. */
-function containersOf(value: unknown): Digits[] {
+function containersOf(value: unknown): Container[] {
   const containers = [value].filter(isContainer);
   for (const container of containers)
     for (const field of Object.values(container)) if (isContainer(field)) containers.push(field);
@@ -122,22 +164,21 @@ function hasFragileNumber({ text, hasManyDigits }: Read): boolean {
   return false;
 }
 
-/**
- * Elements move when an array is sorted or shortened. If one spelling of a double has left its index, it may be the one
- * that is now at the index of another spelling, which must then not lend it its digits.
- */
-function withoutDoubtfulElements(value: object, stored: unknown): Digits | undefined {
-  if (!isContainer(stored)) return undefined;
-  if (!Array.isArray(value) || !Array.isArray(stored)) return stored;
+/** Returns the spellings of each double in the stored elements that are no longer at their index, or have changed. */
+function findDisplacedDigits(stored: readonly unknown[], array: readonly unknown[]): Map<number, Set<string>> {
   const displaced = new Map<number, Set<string>>();
-  for (const [index, digits] of stored.entries()) {
-    if (typeof digits !== 'string' || Number(digits) === value[index]) continue;
-    displaced.set(Number(digits), (displaced.get(Number(digits)) ?? new Set<string>()).add(digits));
-  }
-  if (displaced.size === 0) return stored;
-  const isCertain = (digits: unknown) =>
-    typeof digits !== 'string' || [...(displaced.get(Number(digits)) ?? [])].every((other) => other === digits);
-  return Object.fromEntries([...stored.entries()].filter(([, digits]) => isCertain(digits)));
+  for (const container of containersOf(stored.filter((element, index) => !isKept(element, array[index]))))
+    for (const field of Object.values(container))
+      if (field instanceof Spelling)
+        displaced.set(field.double, (displaced.get(field.double) ?? new Set<string>()).add(field.digits));
+  return displaced;
+}
+
+/** Whether `value` has everything that is stored. It may have further fields. */
+function isKept(stored: unknown, value: unknown): boolean {
+  if (stored instanceof Spelling) return Object.is(stored.double, value);
+  if (!isContainer(stored)) return stored === value;
+  return isContainer(value) && Object.entries(stored).every(([name, field]) => isKept(field, value[name]));
 }
 
 function isRoundedFraction(token: string): boolean {
@@ -151,6 +192,6 @@ function isRespelled(number: string): boolean {
   return `${Number(number)}` !== number;
 }
 
-function isContainer(value: unknown): value is Digits {
-  return typeof value === 'object' && value !== null;
+function isContainer(value: unknown): value is Container {
+  return typeof value === 'object' && value !== null && !(value instanceof Spelling);
 }

@@ -81,13 +81,13 @@ class HoldLease {
 
   async start(signal: AbortSignal | undefined): Promise<void> {
     await this.#write('set', signal);
-    const { backgroundClock, closeSignal, heldItems } = this.#context;
+    const { clock, closeSignal, heldItems } = this.#context;
     if (closeSignal.aborted) throw new ClientClosed();
     const renew = () => this.#renewOnce();
     const onChanged = (isMissing: boolean) => (isMissing ? renew() : this.#markOverwritten());
     const onClosed = () => this.#markLost('the client was closed');
     this.#cleanups = [
-      repeat(backgroundClock, renewalIntervalMs(this.#ttlSeconds), renew),
+      repeat(clock, renewalIntervalMs(this.#ttlSeconds), renew),
       heldItems.watch({ key: this.#key, value: this.#value, onChanged, onClosed }),
     ];
   }

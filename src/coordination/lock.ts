@@ -331,7 +331,7 @@ export class LockLease {
    * from then too, or it could come after the deadline if this write was slow.
    */
   #startTimers(sentMs: number): void {
-    const clock = this.#context.backgroundClock;
+    const { clock } = this.#context;
     const { ttlSeconds } = this.#item;
     const at = (ms: number, callback: () => void) => clock.after(Math.max(0, ms - clock.monotonicMs()), callback);
     this.#cancelDeadline();

@@ -172,6 +172,8 @@ describe.each([
   });
 });
 
+const RECORDS = '[{"id":1,"n":99999999999999.99},{"id":2,"n":99999999999999.98}]';
+
 describe.each(Object.entries(UPDATES))('%s', (_, update) => {
   it.each<[string, string, Change, string]>([
     ['keeps a long decimal', '{"n":99999999999999.99}', (old) => ({ ...old, m: 1 }), '{"n":99999999999999.99,"m":1}'],
@@ -197,6 +199,48 @@ describe.each(Object.entries(UPDATES))('%s', (_, update) => {
       (old) => old.slice(1),
       '[99999999999999.98]',
     ],
+    [
+      'keeps both spellings of a double in copies that gain a field',
+      RECORDS,
+      (old) => old.map((each: object) => ({ ...each, m: 1 })),
+      RECORDS.replaceAll('}', ',"m":1}'),
+    ],
+    [
+      'keeps the digits of a copy in which another field has changed',
+      '[{"id":1,"n":99999999999999.99}]',
+      (old) => [{ ...old[0], id: 2 }, 5],
+      '[{"id":2,"n":99999999999999.99},5]',
+    ],
+    [
+      'gives a copy no digits of the record that it replaces',
+      RECORDS,
+      (old) => [{ ...old[1] }],
+      '[{"id":2,"n":99999999999999.98}]',
+    ],
+    [
+      'gives copies that have traded places no digits of each other',
+      RECORDS,
+      (old) => structuredClone(old).reverse(),
+      '[{"id":2,"n":99999999999999.98},{"id":1,"n":99999999999999.98}]',
+    ],
+    [
+      'gives a new record no digits of one that has moved',
+      '[{"n":5.000000000000000001}]',
+      (old) => [{ n: 5 }, ...old],
+      'LOSSY_VALUE',
+    ],
+    [
+      'refuses a copy that may have either spelling',
+      '[{"id":1,"n":1e-400},{"id":2,"n":0}]',
+      (old) => [{ ...old[1] }],
+      'LOSSY_VALUE',
+    ],
+    [
+      'refuses the null that JSON.stringify has made of a number',
+      '{"n":1e400}',
+      (old) => JSON.parse(JSON.stringify(old)),
+      'LOSSY_VALUE',
+    ],
     ['takes no digits from a string', '["0x10",1e17]', (old) => [Number(old[0])], '[16]'],
     [
       'rounds an integer that the function has converted',
@@ -207,8 +251,11 @@ describe.each(Object.entries(UPDATES))('%s', (_, update) => {
     ['keeps a field named __proto__', '{"__proto__":{"n":1e17}}', (old) => ({ ...old }), '{"__proto__":{"n":1e17}}'],
   ])('%s', async (_name, stored, change, expected) => {
     await store.set('a', stored);
-    await update(change);
-    expect(await store.get('a')).toBe(expected);
+    const outcome = await update(change).then(
+      () => store.get('a'),
+      (error) => error.reason,
+    );
+    expect(outcome).toBe(expected);
   });
 
   it("leaves the application's own bigints to BigInt.prototype.toJSON", async ({ onTestFinished }) => {

@@ -21,23 +21,40 @@ it('tryLock calls its function only if the lock is free', async () => {
   expect(await store.get('job')).toBeNull();
 });
 
-it.each([
+describe.each([
   { name: 'lock', take: (client: Client) => lock(client, 'job', { ttlSeconds: 1 }) },
   { name: 'hold', take: (client: Client) => hold(client, 'job', 'ada', { ttlSeconds: 1 }) },
-])('the renewals and polls of $name are not traced as a part of the request that took it', async ({ take }) => {
-  const { store } = await newStore();
+])('the renewals of $name', ({ take }) => {
   const requests = new AsyncLocalStorage<string>();
-  const calls: { operation: string; request: string | undefined }[] = [];
-  const onStart = (trace: unknown) =>
-    calls.push({ operation: (trace as CallTrace).operation, request: requests.getStore() });
-  subscribe('tracing:raftkv:call:start', onStart);
-  onTestFinished(() => void unsubscribe('tracing:raftkv:call:start', onStart));
-  // Through a wrapper, the item stays polled.
-  const held = await requests.run<Promise<AsyncDisposable>>('checkout', () => take({ ...store }));
-  expect(new Set(calls.splice(0).map(({ request }) => request))).toEqual(new Set(['checkout']));
-  await expect.poll(() => calls.map(({ operation }) => operation)).toEqual(expect.arrayContaining(['cas', 'getMany']));
-  expect(calls.filter(({ request }) => request !== undefined)).toEqual([]);
-  await held[Symbol.asyncDispose]();
+  const takeInRequest = (client: Client) => requests.run<Promise<AsyncDisposable>>('checkout', () => take(client));
+
+  it.each([
+    { through: 'a client', wrap: (store: Client) => store, renewal: 'touch' },
+    { through: 'a wrapper', wrap: (store: Client) => ({ ...store }), renewal: 'cas' },
+  ])('are not traced as a part of the request that took it, through $through', async ({ wrap, renewal }) => {
+    const { store } = await newStore();
+    const requestsByOperation = new Map<string, string | undefined>();
+    const onStart = (trace: unknown) => requestsByOperation.set((trace as CallTrace).operation, requests.getStore());
+    subscribe('tracing:raftkv:call:start', onStart);
+    onTestFinished(() => void unsubscribe('tracing:raftkv:call:start', onStart));
+    const held = await takeInRequest(wrap(store));
+    expect(new Set(requestsByOperation.values())).toEqual(new Set(['checkout']));
+    await expect.poll(() => requestsByOperation.has(renewal)).toBe(true);
+    expect(requestsByOperation.get(renewal)).toBeUndefined();
+    await held[Symbol.asyncDispose]();
+  });
+
+  it("reach a wrapper in that request's context, from which it may take a tenant", async () => {
+    const { store } = await newStore();
+    const tenants: unknown[] = [];
+    const cas: Client['cas'] = (...args) => {
+      tenants.push(requests.getStore());
+      return store.cas(...args);
+    };
+    const held = await takeInRequest({ ...store, cas });
+    await expect.poll(() => tenants[0]).toBe('checkout');
+    await held[Symbol.asyncDispose]();
+  });
 });
 
 describe.each(['lock', 'tryLock'] as const)('%s with a function', (name) => {

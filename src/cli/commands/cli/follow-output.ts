@@ -2,8 +2,9 @@ import type { Item, Subscription } from '../../../client/api.ts';
 import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
 
-/** A subscription is reported if it is disconnected at two checks in a row, which a failover does not cause. */
-const CONNECTION_CHECK_INTERVAL_MS = 5_000;
+const CONNECTION_CHECK_INTERVAL_MS = 1_000;
+/** An outage is reported once it has lasted for this many checks, which a failover does not. A denial needs only one. */
+const OUTAGE_CHECKS_MIN = 6;
 
 /**
  * Shows a subscription's changes at the pace of the output's reader. A slow reader gets only the latest state of each
@@ -47,17 +48,17 @@ export async function showChanges(
 
 /** Warns while no changes can arrive, until the returned timer is cleared. */
 export function reportOutages(subscription: Subscription): NodeJS.Timeout {
-  let wasDisconnected = false;
+  let failedCheckCount = 0;
   let reportedCode: string | null = null;
   return setInterval(() => {
-    const { lastError } = subscription;
+    const { lastError, status } = subscription;
+    failedCheckCount = lastError === null ? 0 : failedCheckCount + 1;
     if (lastError === null) {
       if (reportedCode !== null) printWarning('reconnected');
       reportedCode = null;
-    } else if (wasDisconnected && lastError.code !== reportedCode) {
+    } else if ((status === 'denied' || failedCheckCount >= OUTAGE_CHECKS_MIN) && lastError.code !== reportedCode) {
       printWarning(`reconnecting: ${lastError.message} (${lastError.code})`);
       reportedCode = lastError.code;
     }
-    wasDisconnected = lastError !== null;
   }, CONNECTION_CHECK_INTERVAL_MS);
 }
