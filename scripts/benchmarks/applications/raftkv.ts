@@ -3,17 +3,9 @@ import { HOST } from '../compare/processes.ts';
 import { startRaftkv } from '../compare/systems.ts';
 import { CLIENTS, LOCK_TTL_SECONDS, MARKER_TTL_SECONDS, type Operations, STOCK, type Store } from './patterns.ts';
 
-interface Recipes {
-  charge(
-    store: Library.RaftkvClient,
-    account: string,
-    amount: number,
-    options: { id: string; ttlSeconds: number },
-  ): Promise<unknown>;
-}
-
-const { connect, lock }: typeof Library = await import(new URL('../../../dist/library.js', import.meta.url).href);
-const { charge }: Recipes = await import(new URL('../../../examples/recipes.js', import.meta.url).href);
+const { charge, connect, lock }: typeof Library = await import(
+  new URL('../../../dist/library.js', import.meta.url).href
+);
 
 export async function startRaftkvStore(): Promise<Store> {
   const { name, version, pids, native } = await startRaftkv();

@@ -20,3 +20,16 @@ it('reports each new cause of an outage once, and its end', () => {
     'raftkv: reconnected\n',
   ]);
 });
+
+it('reports a denial within a second, but not a failover', () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const written = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  const subscription = { status: 'reconnecting', lastError: new RaftkvError('NOT_DONE', 'down') };
+  const timer = reportOutages(subscription as Subscription);
+  vi.advanceTimersByTime(3000);
+  Object.assign(subscription, { status: 'denied', lastError: new RaftkvError('ACCESS_REFUSED', 'denied') });
+  vi.advanceTimersByTime(1000);
+  clearInterval(timer);
+  expect(written.mock.calls).toEqual([['raftkv: reconnecting: denied (ACCESS_REFUSED)\n']]);
+});
