@@ -28,7 +28,7 @@ export async function openApplication(folder: string, cluster: Cluster) {
   return { client, limiter, counter: (key: string) => counter(client, key) };
 }
 
-/** Like the recipe in examples/recipes.js. The increase is sent with the largest `max`. */
+/** Like `transfer` in docs/guides/transactions.md. The increase is sent with the largest `max`. */
 export function transfer(client: RaftkvClient, from: string, to: string, amount: number): Promise<void> {
   return client.transact(async ({ sum }) => {
     sum(from, -amount, { min: 0 });
