@@ -247,7 +247,9 @@ class Store:
             raise RaftkvError('CONFIG_INVALID', f'{directory} has no HTTP addresses. {remedy}')
 
         def password():
-            return (directory / 'password').read_bytes().decode().rstrip()
+            # Editors on Windows add a byte order mark, and PowerShell writes UTF-16.
+            data = (directory / 'password').read_bytes()
+            return data.decode('utf-16' if data[:2] in (b'\xff\xfe', b'\xfe\xff') else 'utf-8-sig').rstrip()
 
         def tls():
             context = ssl.create_default_context(cafile=directory / 'ca.crt')

@@ -3,8 +3,9 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type LocalNode, startNode } from '../../src/library/main.ts';
+import { connect, type LocalNode, startNode } from '../../src/library/main.ts';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
 import { platformHas } from '../support/platform.ts';
@@ -126,6 +127,34 @@ print(store.get('app:lock'))`);
     if (!isInTime) copyCredentials();
     resume();
     expect([await nextLine(), await nextLine()]).toEqual(['True rotated', 'None']);
+  });
+
+  describe.for([
+    ['UTF-8', (text: string) => Buffer.from(text)],
+    ['UTF-16LE', (text: string) => Buffer.from(text, 'utf16le')],
+    ['UTF-16BE', (text: string) => Buffer.from(text, 'utf16le').swap16()],
+  ] as const)('whose files were saved on Windows as %s with a byte order mark', ([encoding, encode]) => {
+    function resave(directory: string, names: readonly string[]): string {
+      cpSync(at('credentials'), at(directory), { recursive: true });
+      for (const file of names.map((name) => join(at(directory), name)))
+        writeFileSync(file, encode(`\uFEFF${readFileSync(file, 'utf8').replaceAll('\n', '\r\n')}`));
+      return at(directory);
+    }
+    const CERTIFICATES = ['ca.crt', 'client.pem'];
+
+    it('logs in', async () => {
+      // OpenSSL reads the certificates from their files, and cannot decode UTF-16.
+      resave(`python-${encoding}`, ['password', 'options.json', ...(encoding === 'UTF-8' ? CERTIFICATES : [])]);
+      const { nextLine } = start(`report(lambda: Store.from_credentials('python-${encoding}').get('app:a'))`);
+      expect(await nextLine()).toBe('None');
+    });
+
+    it('logs in through options.mjs too', async () => {
+      const directory = resave(`node-${encoding}`, ['password', ...CERTIFICATES]);
+      const { default: options } = await import(pathToFileURL(join(directory, 'options.mjs')).href);
+      await using store = connect(options);
+      expect(await store.get('app:a')).toBeNull();
+    });
   });
 
   it('reads the certificates again for a new connection', async () => {

@@ -97,7 +97,12 @@ function applicationFiles({ path, config }: OperatorDirectory, user: string): Fi
 // The raftkv command reads the nodes and the user from options.json instead.
 import { readFileSync } from 'node:fs';
 
-const read = (name) => readFileSync(new URL(name, import.meta.url), 'utf8');
+// Editors on Windows add a byte order mark, which TextDecoder removes, and PowerShell writes UTF-16.
+function read(name) {
+  const bytes = readFileSync(new URL(name, import.meta.url));
+  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)] ?? 'utf-8';
+  return new TextDecoder(encoding).decode(bytes);
+}
 
 export default {
   nodes: ${JSON.stringify(nodes)},
