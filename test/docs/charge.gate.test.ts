@@ -1,18 +1,19 @@
-/** What docs/guides/counters.md promises of `charge` beyond its trials: on a real cluster, and at a quota. */
+/** What docs/guides/counters.md promises of `charge` beyond its trials: on a real cluster, at a quota, and for reused ids. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
-import { connect, type RaftkvClient, type TransactionContext } from '../../src/library/main.ts';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { charge, connect, type RaftkvClient, runOnce, type TransactionContext } from '../../src/library/main.ts';
 import { ApplicationMachine } from '../support/application-machine.ts';
 import { startCluster, until } from '../support/cluster.ts';
 import { hasPython, PYTHON_TLS } from '../support/python.ts';
 import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { credentialsOf } from '../support/users.ts';
-import { CHARGERS, recipes } from './trials/charges.ts';
+import { CHARGERS, nullIfOutOfBounds } from './trials/charges.ts';
 import { newTrialContext, ROOT } from './trials/trial.ts';
 
 const HOUR = { ttlSeconds: 3600 };
 const LEADERS_KILLED = 3;
+const LANGUAGES = ['node', 'shell', ...(hasPython ? (['python'] as const) : [])] as const;
 
 it.runIf(hasPython)('Node.js, Python and the shell charge each request once, while leaders are killed', async () => {
   const cluster = await startCluster({ secure: true, httpOrigins: [] });
@@ -35,10 +36,12 @@ print(charge.charge(store, 'account', int(sys.argv[1]), id=sys.argv[2], ttl=3600
   /** Each returns whether the charge is paid, or undefined if that is unknown. */
   const languages: ((amount: number, id: string) => Promise<boolean | undefined>)[] = [
     (amount, id) =>
-      recipes.charge(store, 'account', amount, { id, ...HOUR }).then(
-        (balance: bigint | null) => balance !== null,
-        () => undefined,
-      ),
+      charge(store, 'account', amount, { id, ...HOUR })
+        .catch(nullIfOutOfBounds)
+        .then(
+          (balance: bigint | null) => balance !== null,
+          () => undefined,
+        ),
     (amount, id) =>
       machine
         .run(`python3 -B main.py ${amount} ${id}`)
@@ -51,7 +54,9 @@ print(charge.charge(store, 'account', int(sys.argv[1]), id=sys.argv[2], ttl=3600
   let isKilling = true;
   const request = async (number: number) => {
     const topUp = () =>
-      recipes.runOnce(store, 'ada', `${number}`, HOUR, ({ sum }: TransactionContext) => sum('account', 10, { min: 0 }));
+      runOnce(store, { scope: 'ada', id: number, ...HOUR }, ({ sum }: TransactionContext) =>
+        sum('account', 10, { min: 0 }),
+      );
     await Promise.all(
       [1, 2].map(() =>
         until('a top-up', () =>
@@ -99,13 +104,13 @@ it('charges on a busy account run their transaction once', async () => {
   const charges = Array.from({ length: 40 }, (_, id) => {
     const client = newClient();
     const transact: RaftkvClient['transact'] = (work) => client.transact((transaction) => run() ?? work(transaction));
-    return recipes.charge({ ...client, transact }, 'account', 1, { id, ...HOUR });
+    return charge({ ...client, transact }, 'account', 1, { id, ...HOUR });
   });
   await Promise.all(charges);
   expect({ runs: run.mock.calls.length, balance: await store.get('account') }).toEqual({ runs: 40, balance: '60' });
 });
 
-it.for(['node', 'shell', ...(hasPython ? (['python'] as const) : [])] as const)(
+it.for(LANGUAGES)(
   "at the markers' quota, a new charge in %s changes nothing, and repetitions and top-ups work",
   async (language) => {
     const markerBytes = 242;
@@ -119,3 +124,45 @@ it.for(['node', 'shell', ...(hasPython ? (['python'] as const) : [])] as const)(
     expect(await charge('a')).toBe(85n);
   },
 );
+
+describe.for(LANGUAGES)('a charge in %s', (language) => {
+  async function openAccount() {
+    const context = await newTrialContext();
+    await context.store.set('account', '100');
+    const take = (amount: number, id = 'order', isUuid = false) =>
+      CHARGERS[language](context, { account: 'account', amount, id, isUuid });
+    return { ...context, take };
+  }
+
+  it.for([
+    [0, 30],
+    [30, 0],
+    [30, 3],
+    [30, 300],
+  ] as const)('of %i refuses its id for %i, and changes nothing', async ([first, second]) => {
+    const { store, take } = await openAccount();
+    const balance = await take(first);
+    const before = await store.list('');
+    await expect(take(second)).rejects.toMatchObject({ reason: 'ID_REUSED' });
+    expect([...(await store.list(''))].map(([key, { value }]) => [key, value])).toEqual(
+      [...before].map(([key, { value }]) => [key, value]),
+    );
+    expect(await take(first)).toBe(balance);
+  });
+
+  it('recognizes a marker whose amount has leading zeros', async () => {
+    const { store, run, take } = await openAccount();
+    await run(join(ROOT, 'examples/charge.sh'), ['account', '030', 'order', '60']);
+    expect([...(await store.list('charged:')).values()].map(({ value }) => `${value}`)).toEqual(['030']);
+    expect(await take(30)).toBe(70n);
+    await expect(take(24)).rejects.toMatchObject({ reason: 'ID_REUSED' });
+  });
+
+  it('takes a UUID and its text for the same id', async () => {
+    const { store, take } = await openAccount();
+    const id = '0b6e7c1e-52a4-4d0f-9c3b-7f1d2a8e5c44';
+    expect(await take(30, id, true)).toBe(70n);
+    expect(await charge(store, 'account', 30, { id, ...HOUR })).toBe(70n);
+    await expect(take(31, id, true)).rejects.toMatchObject({ reason: 'ID_REUSED' });
+  });
+});

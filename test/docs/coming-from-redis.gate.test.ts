@@ -4,16 +4,15 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { RaftkvClient, TransactionContext } from '../../src/library/main.ts';
+import type { RaftkvClient, RaftkvError, TransactionContext } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 
-/** Runs the code of docs/guides/coming-from-redis.md, and the recipes that it links to, with the built library. */
+/** Runs the code of docs/guides/coming-from-redis.md, and the functions that it links to, with the built library. */
 
 const LIBRARY = new URL('../../dist/library.js', import.meta.url).href;
-const RECIPES = new URL('../../examples/recipes.js', import.meta.url).href;
 const page = readFileSync(new URL('../../docs/guides/coming-from-redis.md', import.meta.url), 'utf8');
 const blocks = [...page.matchAll(/^```js\n([\s\S]*?)^```$/gm)].map(([, block]) => block);
-const imports = `import { connect } from 'raftkv';\nimport { charge, runOnce } from '${RECIPES}';`;
+const imports = "import { charge, connect, runOnce } from 'raftkv';";
 const code = `${imports}\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stringify(LIBRARY));
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
@@ -63,8 +62,8 @@ it('lists inverted keys newest first', async () => {
 it('takes exactly what is left, as the Lua script does', async () => {
   await newClient().set('seats', '3');
   const take = (id: number) => charge(newClient(), 'seats', 1, { id, ...DAY });
-  const results = await concurrently(5, take);
-  expect(results.filter((left) => left !== null)).toHaveLength(3);
+  const results = await concurrently(5, (id) => take(id).catch(({ reason }: RaftkvError) => reason));
+  expect(results.filter((result) => result === 'OUT_OF_BOUNDS')).toHaveLength(2);
   expect(await newClient().get('seats')).toBe('0');
   await expect(newClient().incr('seats', -1, { min: 0 })).rejects.toMatchObject({ reason: 'OUT_OF_BOUNDS' });
   await newClient().set('seats', 'many');
@@ -75,7 +74,9 @@ describe('idempotency keys', () => {
   const next = (key: string) => async (transaction: TransactionContext) => Number(await transaction.incr(key));
 
   it('apply concurrent duplicates once, and give each the same result', async () => {
-    const results = await concurrently(8, () => runOnce(newClient(), USER_TEXT, USER_TEXT, DAY, next('orders')));
+    const results = await concurrently(8, () =>
+      runOnce(newClient(), { scope: USER_TEXT, id: USER_TEXT, ...DAY }, next('orders')),
+    );
     expect(results).toEqual(Array(8).fill(1));
     expect(await newClient().get('orders')).toBe('1');
   });
@@ -83,21 +84,22 @@ describe('idempotency keys', () => {
   it('keep users apart, and remember work that returns nothing', async () => {
     const store = newClient();
     const work = (transaction: TransactionContext) => transaction.sum('payments', 1);
-    await runOnce(store, 'a:b', 'c', DAY, work);
-    await runOnce(store, 'a', 'b:c', DAY, work);
-    await runOnce(store, 'a', 'c', DAY, work);
-    await runOnce(store, 'a', 'c', DAY, work);
+    await runOnce(store, { scope: 'a:b', id: 'c', ...DAY }, work);
+    await runOnce(store, { scope: 'a', id: 'b:c', ...DAY }, work);
+    await runOnce(store, { scope: 'a', id: 'c', ...DAY }, work);
+    await runOnce(store, { scope: 'a', id: 'c', ...DAY }, work);
     expect(await store.get('payments')).toBe('3');
   });
 
   it('apply a retry once, after a crash before or after the commit', async () => {
     await runUntilCrash(
-      "await runOnce(store, 'ada', 'before', { ttlSeconds: 600 }, (t) => t.incr('before').then(crash));",
+      "await runOnce(store, { scope: 'ada', id: 'before', ttlSeconds: 600 }, (t) => t.incr('before').then(crash));",
     );
     await runUntilCrash(
-      "await runOnce(store, 'ada', 'after', { ttlSeconds: 600 }, (t) => t.incr('after').then(Number)).then(crash);",
+      "await runOnce(store, { scope: 'ada', id: 'after', ttlSeconds: 600 }, (t) => t.incr('after').then(Number)).then(crash);",
     );
-    for (const key of ['before', 'after']) expect(await runOnce(newClient(), 'ada', key, DAY, next(key))).toBe(1);
+    for (const key of ['before', 'after'])
+      expect(await runOnce(newClient(), { scope: 'ada', id: key, ...DAY }, next(key))).toBe(1);
   });
 });
 
@@ -126,6 +128,13 @@ describe('the concurrency limit', () => {
     const store = newClient();
     await expect(withSlot(store, 'failing', { limit: 1 }, () => Promise.reject(new Error('no')))).rejects.toThrow('no');
     expect(await withSlot(store, 'failing', { limit: 1 }, () => 'done')).toBe('done');
+  });
+
+  it('rejects if the slot was lost during the work, and passes on a result of null', async () => {
+    const store = newClient();
+    const losing = withSlot(store, 'lost', { limit: 1, ttlSeconds: 600 }, () => store.delete('slots:lost:0'));
+    await expect(losing).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    expect(await withSlot(store, 'lost', { limit: 1 }, () => null)).toBeNull();
   });
 
   it('recovers from the crash of a holder and of the first waiter', async () => {

@@ -6,6 +6,7 @@ import { promisify, stripVTControlCharacters } from 'node:util';
 import { transformSync } from 'esbuild';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
+import { withEarlierDefinitions } from './trials/guide-code.ts';
 
 /**
  * Runs the examples in README.md and docs/ whose fence is marked `console`, `js` or `memcached`, and `played`. Each
@@ -16,7 +17,8 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
  *   digests and node roles. A command without expected output only has to succeed.
  * - In a memcached exchange, lines that start with `> ` are sent to node 1. The others must match the replies exactly.
  * - In JavaScript, a `// …` comment after an awaited or printed value is the expected value. An example that does not
- *   declare `store` is given a connected client. `./recipes.js` and `./jobs.js` are those in `examples`.
+ *   declare `store` is given a connected client. It can call what earlier blocks of its page import or define.
+ *   `./jobs.js` is the one in `examples`.
  */
 
 const run = promisify(execFile);
@@ -36,7 +38,7 @@ function examplesOn(page: string): Example[] {
     ({ 1: kind = '', 2: body = '', index }) => ({
       line: text.slice(0, index).split('\n').length,
       kind,
-      text: body,
+      text: kind === 'js' ? withEarlierDefinitions(body, text.slice(0, index)) : body,
     }),
   );
 }
@@ -131,7 +133,7 @@ async function runProgram(text: string): Promise<void> {
   const addresses = JSON.stringify(cluster.addresses);
   const surroundings = `const store = (await import('raftkv')).connect({ nodes: ${addresses} });`;
   const checked = text
-    .replace(/from '\.\/(recipes|jobs)\.js'/g, "from './examples/$1.js'")
+    .replace("from './jobs.js'", "from './examples/jobs.js'")
     .replace(/^await (.+); \/\/ (.+)$/gm, 'assert.deepEqual(await $1, $2);')
     .replace(/^console\.log\((.+)\); \/\/ (.+)$/gm, "assert.equal($1, '$2');");
   const own = /\bconst store\b/.test(text);

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { writeFile } from './framework-project.ts';
 import { PATIENCE_MS, readRecipe, SESSIONS_SERVER, send, startApplication, TOO_LARGE } from './recipe-project.ts';
+import { SHOWN_FUNCTIONS } from './trials/shown.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 const ADA = '{"user":"ada"}';
@@ -86,6 +87,15 @@ it("logging out everywhere ends one user's sessions, also one that is logging in
   expect(await second.userOf(grace)).toBe('{"user":"grace"}');
   await first.evaluate("void (globalThis.duringCheck = () => store.incr(logoutsKey('ada')))");
   expect(await second.userOf(await first.logIn('ada'))).toBe(NOBODY);
+});
+
+it('a new password ends the other sessions, even if the server dies right after storing it', async (context) => {
+  const code = `${SESSIONS_SERVER}\n${SHOWN_FUNCTIONS.get('changePassword')}
+    const storePassword = () => process.kill(process.pid, 'SIGKILL');`;
+  const [dying, surviving] = [await start(context, code), await start(context)];
+  const phone = await surviving.logIn('ada');
+  await expect(dying.evaluate("changePassword('ada', 'coffee')")).rejects.toThrow('has exited');
+  expect(await surviving.userOf(phone)).toBe(NOBODY);
 });
 
 it('two rate-limited servers admit 100 requests between them, and exit', async (context) => {

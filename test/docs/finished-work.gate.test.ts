@@ -7,11 +7,11 @@ import { createDeferred } from '../../src/base/abort.ts';
 import type * as library from '../../src/library/main.ts';
 import { newStore } from '../client/support.ts';
 import { startCluster } from '../support/cluster.ts';
+import { recipes } from './trials/shown.ts';
 
 const urlOf = (path: string) => new URL(`../../${path}`, import.meta.url);
 const LIBRARY = urlOf('dist/library.js').href;
 const { connect, hold, lead, lock, tryLock }: typeof library = await import(LIBRARY);
-const recipes = await import(urlOf('examples/recipes.js').href);
 const TTL = { ttlSeconds: 600 };
 
 async function importWithSlot() {
@@ -54,7 +54,6 @@ it('work keeps its result or its error if all nodes stop just before the cleanup
       return await work();
     },
     lead: (key, work) => lead(store, key, TTL, async () => void (await work())).then(() => key),
-    withLock: (key, work) => recipes.withLock(store, key, work),
     withSlot: (key, work) => withSlot(store, key, { limit: 1, ...TTL }, work),
     readCached: (key, work) => recipes.readCached(store, key, work),
     changeCached: (key, work) => recipes.changeCached(store, key, work, onStale),

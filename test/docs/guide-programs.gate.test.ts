@@ -1,14 +1,12 @@
 /** The whole programs of the guides on locks, counters, transactions and jobs, under repetitions and failures. */
-import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { hostname } from 'node:os';
 import express from 'express';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { counter, keyPart, lock, type RaftkvClient, RaftkvError } from '../../src/library/main.ts';
+import { counter, keyPart, lock, type RaftkvClient, RaftkvError, runOnce } from '../../src/library/main.ts';
 import { example } from './jobs.ts';
-import { recipes } from './trials/charges.ts';
 import { blocksOf, evaluate } from './trials/guide-code.ts';
 import { ARRIVALS, newTrialContext } from './trials/trial.ts';
 
@@ -86,8 +84,7 @@ describe('the metered API', () => {
     const app = express();
     const scope = {
       express: Object.assign(() => app, { json: express.json }),
-      hash,
-      runOnce: recipes.runOnce,
+      runOnce,
       authenticate: async () => 'ada',
       translate,
     };

@@ -26,12 +26,14 @@ it.for(INSTALL_LINES)(
   async ({ packages }, { skip }) => {
     const names = packages.map((text) => parsePackage(text).name);
     const installed = (await install(packages, skip)).map(({ text }) => text);
-    expect(new Set(installed.filter((text) => names.includes(parsePackage(text).name)))).toEqual(new Set(packages));
+    expect(new Set(installed.filter((text) => names.includes(parsePackage(text).name)))).toEqual(
+      new Set(packages.map(withMajorOnly)),
+    );
   },
 );
 
 it('the newest major version of each package is in an install line', async ({ skip }) => {
-  const named = INSTALL_LINES.flatMap(({ packages }) => packages);
+  const named = INSTALL_LINES.flatMap(({ packages }) => packages.map(withMajorOnly));
   const names = [...new Set(named.map((text) => parsePackage(text).name))];
   const installed = await install(['--package-lock-only', '--legacy-peer-deps', ...names], skip);
   const newest = installed.filter(({ text, isNested }) => !isNested && names.includes(parsePackage(text).name));

@@ -28,11 +28,14 @@ const PINNED = [
   'keyv@6.3.0',
   'nitro@3.0.26123000',
   'nitropack@2.14.0',
+  'rolldown@1.6.0',
+  'unstorage@2.0.0-beta.0',
   ...Object.entries(devDependencies).map(([name, range]) => `${name}@${range.replace(/^[~^]/, '')}`),
 ];
 
-/** Returns the exact version that the pinned tests install for a package such as `keyv@6`. */
-export const pinnedVersionOf = (text: string) => PINNED.find((pinned) => withMajorOnly(pinned) === text);
+/** Returns the exact version that the pinned tests install for `keyv@6`. A line must name a prerelease in full. */
+export const pinnedVersionOf = (text: string) =>
+  PINNED.find((pinned) => text === (parsePackage(pinned).version.includes('-') ? pinned : withMajorOnly(pinned)));
 
 const filesUnder = (folder: string) =>
   readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })

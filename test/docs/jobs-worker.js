@@ -1,8 +1,7 @@
 // A worker process for jobs.long.test.ts. Its arguments are the period of the cron job and the nodes' addresses.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect } from 'raftkv';
+import { connect, runEveryPeriod } from 'raftkv';
 import { work } from '../../examples/jobs.js';
-import { runEveryPeriod } from '../../examples/recipes.js';
 
 const [, , periodMs, ...nodes] = process.argv;
 const store = connect({ nodes });

@@ -2,7 +2,6 @@
  * Runs the recipes of docs/guides/caching-and-rate-limiting.md and docs/guides/sessions.md with a value that is too
  * large, in an outage, and at shutdown. Each test installs its recipe once, and goes through the failures in turn.
  */
-import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { parsePackage } from './install-lines.ts';
@@ -26,6 +25,7 @@ import {
   TOO_LARGE,
 } from './recipe-project.ts';
 import { compileStrictly, writeBlock } from './strict-types.ts';
+import { SHOWN_FUNCTIONS } from './trials/shown.ts';
 
 const SESSIONS_GUIDE = readGuide('sessions');
 const OUTAGE_CODES = /NOT_DONE|OUTCOME_UNKNOWN/;
@@ -289,15 +289,33 @@ it.for(SESSION_SERVERS)(
   },
 );
 
+it('Fastify saves the login of a user whose id is a bigint', async (context) => {
+  const { packages, code } = readRecipe('Fastify', SESSIONS_GUIDE);
+  const routes = `app.get('/', async ({ session }) => String(session.user));
+    app.get('/login', async (request) => {
+      const id = 1234567890123456789n;
+      await ${findIn(SESSIONS_GUIDE, /To log in, await `(.*?)`/)};
+      ${findIn(SESSIONS_GUIDE, /`(request\.session\.user = .*?)`/)};
+      return '';
+    });
+    await app.listen({ host: '127.0.0.1', port: 0 });
+    const { server } = app;`;
+  const { patient } = await startServers(context, packages, { code: code + routes, shutdown: 'await app.close()' });
+  const [cookie] = (await patient.send('/login')).cookie.split(';');
+  expect(await patient.send('/', cookie)).toMatchObject({ text: '1234567890123456789' });
+});
+
 it('the recipes without a framework report an outage or fall back, and exit', async (context) => {
-  const example = readFileSync(new URL('../../examples/recipes.js', import.meta.url), 'utf8');
-  const code = `${example}\nlet prices, staleError;`;
+  const code = `import { randomUUID } from 'node:crypto';
+    import { keyPart, parseJson, stringifyJson } from 'raftkv';
+    ${[...SHOWN_FUNCTIONS.values()].join('\n')}
+    let prices, staleError;`;
   const { patient, impatient } = await startInstances(context, [], { code });
   expect(await patient.evaluate(`createSession(store, ${TOO_LARGE})`)).toEqual(REFUSED);
   await patient.evaluate("store.set('price:tea', '5')");
   for (const instance of [patient, impatient])
     await expect
-      .poll(() => instance.evaluate("openNearCache(store, 'price:').then((cache) => void (prices = cache))"))
+      .poll(() => instance.evaluate("store.follow('price:').then((cache) => void (prices = cache))"))
       .toEqual({});
   await duringOutage(cluster, async () => {
     for (const call of [
@@ -305,11 +323,11 @@ it('the recipes without a framework report an outage or fall back, and exit', as
       "createSession(store, 'ada')",
       "readSession(store, 'ada:token')",
       "logOutEverywhere(store, 'ada')",
-      "prices.getNewest('price:tea')",
+      'prices.current()',
       "changeCached(store, 'row', () => {}, (error) => (staleError = error)).then(() => Promise.reject(staleError))",
     ])
       expect(await impatient.evaluate(call), call).toEqual(UNAVAILABLE);
-    expect(await impatient.evaluate("prices.get('price:tea')")).toEqual({ value: '5' });
+    expect(await impatient.evaluate("prices.items.get('price:tea').value.toString()")).toEqual({ value: '5' });
     expect(await impatient.evaluate("readCached(store, 'row', () => 'loaded')")).toEqual({ value: 'loaded' });
     await impatient.expectLogged(OUTAGE_CODES);
     await patient.expectExitAfterSigterm();

@@ -10,7 +10,7 @@ import { reservePorts } from '../../src/library/ports.ts';
 import type { Cluster } from '../support/cluster.ts';
 import { installPackages, USES_LATEST_PACKAGES } from '../support/install-packages.ts';
 import { writeFile } from './framework-project.ts';
-import { pinnedVersionOf } from './install-lines.ts';
+import { parsePackage, pinnedVersionOf } from './install-lines.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 
@@ -185,8 +185,10 @@ export async function startNitro(folder: string, major: 2 | 3, routes: Record<st
   return { ...server, send: (path: string) => send(ports[0], path) };
 }
 
+/** Returns what a reader has after both install lines of the section, starting with Nitro. */
 export function nitroPackages(major: 2 | 3): string[] {
-  const name = findIn(CACHING_GUIDE, new RegExp(`Nitro ${major} \\(\`npm install (.*?)\``));
-  // Nitro 3 would install these during its first build.
-  return major === 3 ? [name, 'rolldown', 'unstorage@^2.0.0-beta.0'] : [name];
+  const own = findIn(CACHING_GUIDE, new RegExp(`Nitro ${major} \\(\`npm install (.*?)\``)).split(' ');
+  const names = own.map((text) => parsePackage(text).name);
+  const earlier = readRecipe('unstorage and Nitro').packages;
+  return [...own, ...earlier.filter((text) => !names.includes(parsePackage(text).name))];
 }

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import {
@@ -6,16 +6,20 @@ import {
   counter,
   keyPart,
   type Lock,
+  lock,
   type RaftkvClient,
+  runEveryPeriod,
   type TransactionContext,
 } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
+import { findIn } from './recipe-project.ts';
+import { nullIfOutOfBounds } from './trials/charges.ts';
+import { evaluate } from './trials/guide-code.ts';
+import { findServices, followLimits, openNearCache, recipes, registerService, runScheduler } from './trials/shown.ts';
 
-/** Runs the functions of examples/recipes.js, which the guides show, against one real cluster. */
+/** Runs the recipes that the guides show against one real cluster. */
 
 const root = resolve(import.meta.dirname, '../..');
-const EXAMPLE = join(root, 'examples/recipes.js');
-const recipes = await import(EXAMPLE);
 
 let cluster: Cluster;
 let store: RaftkvClient;
@@ -45,34 +49,21 @@ async function withoutLeader<T>(work: Promise<T>): Promise<T> {
   return work;
 }
 
-describe('the guides', () => {
-  it('show every function of examples/recipes.js unchanged, or a call of it', () => {
-    const example = readFileSync(EXAMPLE, 'utf8');
-    const guides = join(root, 'docs/guides');
-    const document = readdirSync(guides)
-      .map((name) => readFileSync(join(guides, name), 'utf8'))
-      .join('\n');
-    const shown = [...document.matchAll(/```js\n((?:\/\*\*[^`]*?\*\/\n)?export [\s\S]*?)```/g)].flatMap(
-      ([, code = '']) => code.split('\n\n'),
+/** Returns whether the transfer has committed. */
+const transfer = (client: Pick<RaftkvClient, 'transact'>, ...args: unknown[]) =>
+  client
+    .transact((each) => recipes.transfer(each, ...args))
+    .then(
+      () => true,
+      (error) => nullIfOutOfBounds(error) ?? false,
     );
-    const functions = [...example.matchAll(/^export async function (\w+)/gm)].map(([, name]) => name);
-    expect(shown.filter((code) => !example.includes(code.trim()))).toEqual([]);
-    const isShown = (name?: string) => shown.some((code) => code.includes(`function ${name}(`));
-    expect(functions.filter((name) => !isShown(name) && !document.includes(`await ${name}(store, `))).toEqual([]);
-  });
-});
+const placeOrder = (client: Pick<RaftkvClient, 'transact'>, order: object) =>
+  client.transact((each) => recipes.placeOrder(each, order));
 
-it('the service list and the near cache throw instead of returning old values, only while they are denied', async () => {
-  const lastError = new Error('no read permission');
-  const mirror = { status: 'denied', lastError, items: new Map([['a', { value: Buffer.from('x') }]]) };
-  const client = { follow: async () => mirror };
-  const [find, cache] = [await recipes.findServices(client, 'api'), await recipes.openNearCache(client, '')];
-  expect(find).toThrow(lastError);
-  expect(() => cache.get('a')).toThrow(lastError);
-  for (const status of ['reconnecting', 'connected']) {
-    mirror.status = status;
-    expect({ addresses: find(), value: cache.get('a') }).toEqual({ addresses: ['x'], value: 'x' });
-  }
+it.each(['reconnecting', 'denied'])('the service list keeps its addresses while its mirror is %s', async (status) => {
+  const mirror = { status, lastError: new Error('refused'), items: new Map([['a', { value: Buffer.from('x') }]]) };
+  const getAddresses = await findServices({ follow: vi.fn().mockResolvedValue(mirror) }, 'api');
+  expect(getAddresses()).toEqual(['x']);
 });
 
 describe('the recipe', () => {
@@ -120,7 +111,7 @@ describe('the recipe', () => {
       expect(working).toBe(1);
       working--;
     };
-    const programs = Array.from({ length: 4 }, () => recipes.withLock(newClient(), 'lock', work));
+    const programs = Array.from({ length: 4 }, () => lock(newClient(), 'lock', { ttlSeconds: 10 }, work));
     await withoutLeader(Promise.all(programs));
     expect(tokens).toHaveLength(4);
     expect(tokens).toEqual([...tokens].sort((a, b) => (a < b ? -1 : 1)));
@@ -130,7 +121,7 @@ describe('the recipe', () => {
     const jobs: string[] = [];
     const stops = new Map(['a', 'b'].map((name) => [name, new AbortController()]));
     const programs = [...stops].map(([name, stop]) =>
-      recipes.runScheduler(
+      runScheduler(
         newClient(),
         async () => {
           jobs.push(name);
@@ -146,7 +137,7 @@ describe('the recipe', () => {
   });
 
   it('for cron jobs completes each period once, although runs fail and servers take turns', async () => {
-    const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+    const onError = vi.fn();
     const periodMs = 100;
     const failure = new Error('the first run fails');
     let runs = 0;
@@ -155,7 +146,9 @@ describe('the recipe', () => {
       if (++runs === 1) throw failure;
     };
     const stops = [new AbortController(), new AbortController(), new AbortController()];
-    const servers = stops.map(({ signal }) => recipes.runEveryPeriod(newClient(), 'report', { periodMs, signal }, job));
+    const servers = stops.map(({ signal }) =>
+      runEveryPeriod(newClient(), 'report', { periodMs, signal, onError }, job),
+    );
     for (const stop of stops) {
       const { size } = await store.list('report:');
       await until('two more periods', async () => (await store.list('report:')).size >= size + 2 || undefined);
@@ -164,11 +157,7 @@ describe('the recipe', () => {
     await Promise.all(servers);
     const reports = [...(await store.list('report:'))].map(([key, { value }]) => [Number(key.slice(7)), `${value}`]);
     expect(reports).toEqual(reports.map((_, i) => [Number(reports[0]?.[0]) + i, '1']));
-    expect(logged).toHaveBeenCalledWith('report failed:', failure);
-  });
-
-  it.each([3_600_000 / 7, 0, undefined])('for cron jobs rejects the period %s', async (periodMs) => {
-    await expect(recipes.runEveryPeriod(store, 'report', { periodMs }, vi.fn())).rejects.toThrow('positive integer');
+    expect(onError).toHaveBeenCalledWith(failure);
   });
 
   it('for flags reports a value that is not JSON, and lists the others', async () => {
@@ -232,46 +221,48 @@ describe('the recipe', () => {
     const moves = accounts.map(async (from, i) => {
       const client = newClient();
       const to = accounts[(i + 1) % accounts.length];
-      for (let n = 0; n < 10; n++) expect(await recipes.transfer(client, from, to, 5 * i)).toBe(true);
+      for (let n = 0; n < 10; n++) expect(await transfer(client, from, to, 5 * i)).toBe(true);
     });
     await withoutLeader(Promise.all(moves));
     expect([...(await store.getMany(accounts)).values()]).toEqual(['200', '50', '50']);
-    expect(await recipes.transfer(store, 'account:3', 'account:1', 51)).toBe(false);
+    expect(await transfer(store, 'account:3', 'account:1', 51)).toBe(false);
   });
 
   it.each([-1, 0.5, Number.NaN, 2 ** 53, '1', undefined])('for transfers and orders rejects %j', async (count) => {
     const keys = ['stock:pears', 'stock:plums'];
     await Promise.all(keys.map((key) => store.set(key, '5')));
-    await expect(recipes.transfer(store, ...keys, count)).rejects.toThrow(RangeError);
+    await expect(transfer(store, ...keys, count)).rejects.toThrow(RangeError);
     const lines = [
       { product: 'pears', count: 1 },
       { product: 'plums', count },
     ];
-    await expect(recipes.placeOrder(store, { id: 'invalid', lines })).rejects.toThrow(RangeError);
+    await expect(placeOrder(store, { id: 'invalid', lines })).rejects.toThrow(RangeError);
     expect([...(await store.getMany([...keys, 'order:invalid'])).values()]).toEqual(['5', '5']);
   });
 
   it('for transfers needs the balance even if both accounts are the same', async () => {
     await store.set('own', '5');
-    expect(await recipes.transfer(store, 'own', 'own', 5)).toBe(true);
-    expect(await recipes.transfer(store, 'own', 'own', 6)).toBe(false);
+    expect(await transfer(store, 'own', 'own', 5)).toBe(true);
+    expect(await transfer(store, 'own', 'own', 6)).toBe(false);
     expect(await store.get('own')).toBe('5');
   });
 
   it('for transfers refuses a debtor, and pays a debt off', async () => {
     await Promise.all([store.set('debtor', '100'), store.set('friend', '50')]);
     await counter(store, 'debtor').add(-130);
-    expect(await recipes.transfer(store, 'debtor', 'friend', 1_000_000)).toBe(false);
-    expect(await recipes.transfer(store, 'debtor', 'debtor', 1)).toBe(false);
-    expect(await recipes.transfer(store, 'friend', 'debtor', 50)).toBe(true);
+    expect(await transfer(store, 'debtor', 'friend', 1_000_000)).toBe(false);
+    expect(await transfer(store, 'debtor', 'debtor', 1)).toBe(false);
+    expect(await transfer(store, 'friend', 'debtor', 50)).toBe(true);
     expect([...(await store.getMany(['debtor', 'friend'])).values()]).toEqual(['20', '0']);
   });
 
   it('for transfers loses nothing to an account that is full, and creates nothing from a missing one', async () => {
     const full = `${2n ** 63n - 1n}`;
     await Promise.all([store.set('payer', '5'), store.set('full', full)]);
-    await expect(recipes.transfer(store, 'payer', 'full', 1)).rejects.toMatchObject({ key: 'full' });
-    expect(await recipes.transfer(store, 'nobody', 'payer', 1)).toBe(false);
+    await expect(store.transact((each) => recipes.transfer(each, 'payer', 'full', 1))).rejects.toMatchObject({
+      key: 'full',
+    });
+    expect(await transfer(store, 'nobody', 'payer', 1)).toBe(false);
     expect([...(await store.getMany(['payer', 'full', 'nobody'])).values()]).toEqual(['5', full]);
   });
 
@@ -279,16 +270,16 @@ describe('the recipe', () => {
     await Promise.all([store.set('stock:busy', '20'), store.set('busy', '20')]);
     const client = newClient();
     let runs = 0;
-    const counting = {
-      transact: (work: (transaction: TransactionContext) => Promise<unknown>) =>
+    const counting: Pick<RaftkvClient, 'transact'> = {
+      transact: (work) =>
         client.transact((transaction) => {
           runs++;
           return work(transaction);
         }),
     };
     const calls = Array.from({ length: 20 }, (_, i) => [
-      recipes.placeOrder(counting, { id: `busy${i}`, lines: [{ product: 'busy', count: 1 }] }),
-      recipes.transfer(counting, 'busy', 'payee', 1),
+      placeOrder(counting, { id: `busy${i}`, lines: [{ product: 'busy', count: 1 }] }),
+      transfer(counting, 'busy', 'payee', 1),
     ]);
     await Promise.all(calls.flat());
     expect(runs).toBe(40);
@@ -296,30 +287,33 @@ describe('the recipe', () => {
     await store.deleteAll('order:busy');
   });
 
-  it('for orders adds up the lines of one product, and names it as the customer did', async () => {
+  it('for orders adds up the lines of one product, and names its key', async () => {
     const app = connect({ nodes: cluster.addresses, keyPrefix: 'app:' });
     clients.push(app);
     await app.set(`stock:${keyPart('green tea')}`, '3');
     const lines = Array(2).fill({ product: 'green tea', count: 2 });
-    await expect(recipes.placeOrder(app, { id: '1', lines })).rejects.toThrow('there is not enough green tea');
+    await expect(placeOrder(app, { id: '1', lines })).rejects.toMatchObject({
+      reason: 'OUT_OF_BOUNDS',
+      key: 'stock:green%20tea',
+    });
     expect(await app.get('order:1')).toBeNull();
   });
 
   it('for cron jobs, as the guide shows it, delivers reports beside a busy sale', async () => {
     const guide = readFileSync(join(root, 'docs/guides/locks.md'), 'utf8');
-    const [code = ''] = /^await runEveryPeriod[\s\S]*?^}\);/m.exec(guide) ?? [];
+    const [code = ''] = /^const schedule = [\s\S]*?^}\);/m.exec(guide) ?? [];
     const shop = connect({ nodes: cluster.addresses, keyPrefix: 'sale:' });
     clients.push(shop);
     await shop.set('stock:tea', '1000000000');
     let orders = 0;
-    const buy = () => recipes.placeOrder(shop, { id: orders++, lines: [{ product: 'tea', count: 1 }] });
+    const buy = () => placeOrder(shop, { id: orders++, lines: [{ product: 'tea', count: 1 }] });
     const stop = new AbortController();
     const buyers = Array.from({ length: 8 }, async () => {
       while (!stop.signal.aborted) await buy();
     });
     // On any machine, the stock then changes between each read and its commit.
     const buildReport = (_date: Date, left: string) => buy().then(() => left);
-    const scope = { store: shop, runEveryPeriod: recipes.runEveryPeriod, signal: stop.signal, buildReport };
+    const scope = { store: shop, runEveryPeriod, signal: stop.signal, buildReport };
     const body = `return (async () => { ${code.replace('86_400_000', '50')} })()`;
     const reporting = new Function(...Object.keys(scope), body)(...Object.values(scope));
     try {
@@ -342,6 +336,31 @@ describe('the recipe', () => {
     );
   });
 
+  it('for an index gives one account to addresses that differ only in case', async () => {
+    await recipes.saveUser(store, { id: 'grace', email: 'Grace@Example.org' });
+    for (const email of ['grace@example.org', 'GRACE@example.org'])
+      await expect(recipes.saveUser(store, { id: 'second', email })).rejects.toThrow('belongs to another user');
+    await recipes.saveUser(store, { id: 'grace', email: 'grace@EXAMPLE.org' });
+    expect(await store.get('email:grace@example.org')).toBe('grace');
+  });
+
+  it("for an index respects and replaces entries with capitals, and deletes no other user's", async () => {
+    const app = connect({ nodes: cluster.addresses, keyPrefix: 'capitals:' });
+    clients.push(app);
+    for (const [id, email] of Object.entries({ a: 'Alan@x', b: 'Bob@x', c: 'bob@x' }))
+      await Promise.all([app.setJson(`user:${id}`, { id, email }), app.set(`email:${email}`, id)]);
+    await expect(recipes.saveUser(app, { id: 'd', email: 'Alan@x' })).rejects.toThrow('belongs to another user');
+
+    const page = readFileSync(join(root, 'docs/reference/earlier-data.md'), 'utf8');
+    const error = vi.fn();
+    await evaluate(findIn(page, /^(for await .*saveUser.*)$/m), { ...recipes, store: app, console: { error } });
+    expect(error.mock.calls).toEqual([[new Error('Bob@x belongs to another user')]]);
+
+    await recipes.saveUser(app, { id: 'b', email: 'Robert@x' });
+    const index = [...(await app.list('email:'))].map(([key, { value }]) => `${key} ${value}`);
+    expect(index).toEqual(['email:alan@x a', 'email:bob@x c', 'email:robert@x b']);
+  });
+
   it('for orders never oversells', async () => {
     await Promise.all([store.set('stock:tea', '5'), store.set('stock:milk', '100')]);
     const lines = [
@@ -349,10 +368,10 @@ describe('the recipe', () => {
       { product: 'tea', count: 1 },
     ];
     const placed = await Promise.allSettled(
-      Array.from({ length: 8 }, (_, id) => recipes.placeOrder(newClient(), { id: `${id}`, lines })),
+      Array.from({ length: 8 }, (_, id) => placeOrder(newClient(), { id: `${id}`, lines })),
     );
     expect(placed.filter(({ status }) => status === 'fulfilled')).toHaveLength(5);
-    expect(placed).toContainEqual({ status: 'rejected', reason: new Error('there is not enough tea') });
+    expect(placed).toContainEqual({ status: 'rejected', reason: expect.objectContaining({ key: 'stock:tea' }) });
     expect(await store.getMany(['stock:tea', 'stock:milk'])).toEqual(
       new Map([
         ['stock:tea', '0'],
@@ -363,29 +382,27 @@ describe('the recipe', () => {
   });
 
   it('for service discovery lists the running services', async () => {
-    const stop = new AbortController();
-    await recipes.registerService(newClient(), 'api:v2', '10.0.0.9');
-    const services = await recipes.findServices(newClient(), 'api', stop.signal);
+    await registerService(newClient(), 'api:v2', '10.0.0.9');
+    const services = await findServices(newClient(), 'api');
     const held = await Promise.all(
-      ['10.0.0.1', '10.0.0.2'].map((address) => recipes.registerService(newClient(), 'api', address)),
+      ['10.0.0.1', '10.0.0.2'].map((address) => registerService(newClient(), 'api', address)),
     );
     await until('both services', async () => services().length === 2 || undefined);
-    await held[0].release();
+    await held[0]?.release();
     await until('one service', async () => services().length === 1 || undefined);
     expect(services()).toEqual(['10.0.0.2']);
-    stop.abort();
-    await held[1].release();
+    await held[1]?.release();
   });
 
   it('for configuration reports the value, and each change, while the leader dies', async () => {
     const stop = new AbortController();
     const seen: unknown[] = [];
-    await store.set('config', '{"colour":"red"}');
+    await store.set('config:limits', '{"colour":"red"}');
     const onChange = (value: unknown) => void seen.push(value);
-    const following = recipes.followConfig(newClient(), 'config', onChange, stop.signal);
+    const following = followLimits(newClient(), onChange, stop.signal);
     await until('the value', async () => seen.length === 1 || undefined);
-    await withoutLeader(store.set('config', '{"colour":"blue"}'));
-    await store.set('config2', '{"colour":"green"}');
+    await withoutLeader(store.set('config:limits', '{"colour":"blue"}'));
+    await store.set('config:limits2', '{"colour":"green"}');
     await until('the change', async () => seen.length === 2 || undefined);
     stop.abort();
     await following;
@@ -393,12 +410,12 @@ describe('the recipe', () => {
   });
 
   it('for a near cache reads from memory, and returns the latest value on request', async () => {
-    await store.set('near:a', 'old');
-    const cache = await recipes.openNearCache(newClient(), 'near:');
-    expect([cache.get('near:a'), cache.get('near:b')]).toEqual(['old', null]);
-    await store.set('near:a', 'new');
-    expect(await cache.getNewest('near:a')).toBe('new');
-    expect(cache.get('near:a')).toBe('new');
+    await store.set('price:tea', 'old');
+    const { prices, price } = await openNearCache(newClient());
+    expect(price).toBe('old');
+    await store.set('price:tea', 'new');
+    await prices.current();
+    expect(`${prices.items.get('price:tea')?.value}`).toBe('new');
   });
 
   it('for a cache keeps a 64-bit id', async () => {

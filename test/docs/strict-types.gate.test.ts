@@ -4,7 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeFile } from './framework-project.ts';
 import { compileStrictly, writeBlock } from './strict-types.ts';
-import { blocksOf } from './trials/guide-code.ts';
+import { blocksOf, withEarlierDefinitions } from './trials/guide-code.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 const EXAMPLES = readdirSync(join(ROOT, 'examples')).filter((name) => name.endsWith('.js'));
@@ -35,36 +35,9 @@ const NOT_INSTALLED = [
   'got',
 ];
 
-/** The functions of examples/recipes.js that the guides call without showing them. */
-const CALLED_RECIPES = [
-  'changeCached',
-  'charge',
-  'createSession',
-  'findServices',
-  'followConfig',
-  'isAllowed',
-  'logOutEverywhere',
-  'openNearCache',
-  'placeOrder',
-  'readCached',
-  'readSession',
-  'refundQuota',
-  'registerService',
-  'runEveryPeriod',
-  'runOnce',
-  'saveUser',
-  'sessionKey',
-  'transfer',
-  'useQuota',
-];
-
+/** What the reader supplies. Anything else must be imported or shown on the page that uses it. */
 const DECLARATIONS = `
   ${NOT_INSTALLED.map((name) => `declare module '${name}';`).join('\n')}
-  ${CALLED_RECIPES.map((name) => `declare const ${name}: typeof import('./recipes.js').${name};`).join('\n')}
-  declare const RaftkvError: typeof import('raftkv').RaftkvError;
-  declare const randomUUID: typeof import('node:crypto').randomUUID;
-  declare const readFileSync: typeof import('node:fs').readFileSync;
-  declare const sleep: typeof import('node:timers/promises').setTimeout;
   declare const app: import('express').Express;
   declare const keyv: import('keyv').Keyv;
   declare function authenticate(request: import('express').Request): Promise<string | null>;
@@ -72,13 +45,14 @@ const DECLARATIONS = `
   declare function buildInvoice(customer: unknown): object;
   declare function buildReport(date: Date, stock: string | null): Promise<string>;
   declare function runExport(): Promise<void>;
-  declare function onStale(error: unknown): void;
+  declare function runNextJob(leadership: import('raftkv').Fenced<RaftkvClient>): Promise<void>;
   declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
 
 /** The module that the sessions guide leaves to its reader. */
 const USERS = `
   export declare function findUserId(name: string): Promise<string | null>;
-  export declare function checkPassword(id: string, password: string): Promise<boolean>;`;
+  export declare function checkPassword(id: string, password: string): Promise<boolean>;
+  export declare function storePassword(id: string, password: string): Promise<void>;`;
 
 function createProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
@@ -98,8 +72,11 @@ it('the examples, and the JavaScript of the README, the guides and the tutorial,
   writeFile(folder, 'checked/session-data.d.ts', blocksOf('sessions', /^\/\/ session-data/).join(''));
   for (const page of PAGES) {
     const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
-    for (const { 1: code = '', index } of text.matchAll(/^```js\b.*\n([\s\S]*?)^```$/gm))
-      writeBlock(folder, `${basename(page, '.md')}-line-${text.slice(0, index).split('\n').length}`, code);
+    for (const { 1: code = '', index } of text.matchAll(/^```js\b.*\n([\s\S]*?)^```$/gm)) {
+      const earlier = text.slice(0, index);
+      const name = `${basename(page, '.md')}-line-${earlier.split('\n').length}`;
+      writeBlock(folder, name, withEarlierDefinitions(code, earlier));
+    }
   }
   expect(readdirSync(join(folder, 'checked')).length).toBeGreaterThan(50);
   expect(compileStrictly(folder, DECLARATIONS)).toBe('');

@@ -5,15 +5,11 @@ import { writeFile } from './framework-project.ts';
 
 const MODULES = resolve(import.meta.dirname, '../../node_modules');
 
-/** What the text around a code block provides: earlier blocks, imports, and the reader's own application. */
+/** What the text around a code block provides: the client, and the reader's own application. */
 const SURROUNDINGS = `
   type RaftkvClient = import('raftkv').RaftkvClient;
-  type Leadership = import('raftkv').Leadership & import('raftkv').Fenced<RaftkvClient>;
   declare const store: RaftkvClient, signal: AbortSignal, nodes: string[];
-  declare const database: Record<'loadPrice' | 'loadUser' | 'renameUser', (...args: unknown[]) => Promise<object>>;
-  ${['connect', 'hold', 'keyPart', 'lead', 'lock', 'startCluster', 'tryLock']
-    .map((name) => `declare const ${name}: typeof import('raftkv').${name};`)
-    .join('\n')}`;
+  declare const database: Record<'loadPrice' | 'loadUser' | 'renameUser', (...args: unknown[]) => Promise<object>>;`;
 
 /**
  * Writes a block as JavaScript, and as TypeScript too, unless it needs JSDoc, which TypeScript files ignore.

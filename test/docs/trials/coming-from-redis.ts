@@ -74,16 +74,16 @@ export const COMING_FROM_REDIS: Table = {
     },
     async expires({ store, newClient, pass }) {
       let waiter: Promise<string> | undefined;
-      const told = await withSlot(store, 'export', { limit: 1, ttlSeconds: 600 }, async (signal: AbortSignal) => {
+      const holder = withSlot(store, 'export', { limit: 1, ttlSeconds: 600 }, async (signal: AbortSignal) => {
         const lost = once(signal, 'abort');
         waiter = withSlot(newClient(), 'export', { limit: 1, ttlSeconds: 300 }, async () => 'admitted');
         await expect.poll(() => store.get('slots:export'), PATIENCE).not.toBeNull();
         // The waiter's place in the queue ends first, and then the holder's slot.
         pass(601);
         await lost;
-        return signal.aborted;
       });
-      expect({ told, waiter: await waiter }).toEqual({ told: true, waiter: 'admitted' });
+      await expect(holder).rejects.toMatchObject({ code: 'LOCK_LOST' });
+      expect(await waiter).toBe('admitted');
     },
     async grows({ store }) {
       const { holders, work } = countingWork(store);

@@ -1,13 +1,14 @@
-/** The trials of the recipes for money, stock and quota (docs/guides/counters.md, docs/guides/transactions.md). */
+/** The trials of the functions for money, stock and quota (docs/guides/counters.md, docs/guides/transactions.md). */
 import { spawnSync } from 'node:child_process';
 import { expect, vi } from 'vitest';
-import { counter, keyPart, type RaftkvClient, type TransactionContext } from '../../../src/library/main.ts';
+import { counter, keyPart, type RaftkvClient, runOnce, type TransactionContext } from '../../../src/library/main.ts';
 import { freezeWallClock } from '../../support/frozen-wall-clock.ts';
 import { hasPython } from '../../support/python.ts';
-import { CHARGERS, type Charge, recipes } from './charges.ts';
+import { CHARGERS, type Charge, nullIfOutOfBounds } from './charges.ts';
+import { recipes } from './shown.ts';
 import { LARGE_ID, type Table, type Trials, USER_TEXT } from './trial.ts';
 
-const { runOnce, transfer, placeOrder, totalBalance, useQuota, refundQuota } = recipes;
+const { transfer, placeOrder, useQuota, refundQuota } = recipes;
 
 const INT64_MAX = 2n ** 63n - 1n;
 const MINUTE = { ttlSeconds: 60 };
@@ -20,8 +21,19 @@ const valuesOf = async (store: RaftkvClient, prefix: string) =>
   Object.fromEntries([...(await store.list(prefix))].map(([key, { value }]) => [key, `${value}`]));
 const setAll = (store: RaftkvClient, items: Record<string, unknown>) =>
   Promise.all(Object.entries(items).map(([key, value]) => store.set(key, `${value}`)));
-const once = (store: RaftkvClient, key: string, work: (transaction: TransactionContext) => unknown) =>
-  runOnce(store, 'ada', key, MINUTE, work);
+const once = <Result>(store: RaftkvClient, id: string, work: (transaction: TransactionContext) => Result) =>
+  runOnce(store, { scope: 'ada', id, ...MINUTE }, work);
+/** Returns whether the transfer has committed. */
+const pay = (store: RaftkvClient, ...args: unknown[]) =>
+  store
+    .transact((each) => transfer(each, ...args))
+    .then(
+      () => true,
+      (error) => nullIfOutOfBounds(error) ?? false,
+    );
+const buy = (store: RaftkvClient, order: object) => store.transact((each) => placeOrder(each, order));
+const totalOf = async (store: RaftkvClient, prefix: string) =>
+  Object.values(await valuesOf(store, prefix)).reduce((total, value) => total + BigInt(value), 0n);
 const orderOf = (id: unknown, count: unknown, product = 'tea') => ({ id, lines: [{ product, count }] });
 const usedQuota = async (store: RaftkvClient) => Object.values(await valuesOf(store, 'quota:'));
 
@@ -78,7 +90,7 @@ function chargeTrials(language: keyof typeof CHARGERS): Trials {
 }
 
 export const MONEY: Table = {
-  'examples/recipes.js runOnce': {
+  'raftkv runOnce': {
     async repeats({ store, repeat }) {
       const work = async ({ incr }: TransactionContext) => ({ number: await incr('orders'), date: new Date(0) });
       for (const result of await repeat((client) => once(client, 'key', work)))
@@ -91,7 +103,7 @@ export const MONEY: Table = {
       const result = await once(slow(61), 'key', work);
       expect(await store.get('orders')).toBe(`${result}`);
       pass(61);
-      expect(await once(store, 'key', work)).toBe(result + 1);
+      expect(await once(store, 'key', work)).toBe(Number(result) + 1);
     },
     async grows({ store }) {
       const work = ({ sum }: TransactionContext) => [sum('paid', 1), 'x'.repeat(2 ** 21)];
@@ -107,17 +119,19 @@ export const MONEY: Table = {
         [USER_TEXT, USER_TEXT],
         [USER_TEXT, `${USER_TEXT}.`],
       ];
-      for (const [i, [user, key]] of names.entries())
-        expect(await runOnce(store, user, key, MINUTE, () => LARGE_ID + BigInt(i))).toBe(LARGE_ID + BigInt(i));
+      for (const [i, [scope = '', id = '']] of names.entries())
+        expect(await runOnce(store, { scope, id, ...MINUTE }, () => LARGE_ID + BigInt(i))).toBe(LARGE_ID + BigInt(i));
       const work = vi.fn();
-      for (const key of [undefined, '', {}])
-        await expect(runOnce(store, 'ada', key, MINUTE, work)).rejects.toThrow(RangeError);
-      await expect(runOnce(store, 'ada', 'key', work)).rejects.toThrow('ttlSeconds');
+      const ids = [undefined, '', {}, Number.NaN, Promise.resolve('id')];
+      for (const change of [...ids.map((id) => ({ id })), { ttlSeconds: undefined }]) {
+        const options = Object.assign({ scope: 'ada', id: 'key', ...MINUTE }, change);
+        await expect(runOnce(store, options, work)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+      }
       expect(work).not.toHaveBeenCalled();
     },
   },
 
-  'examples/recipes.js transfer': {
+  'docs/guides/transactions.md transfer': {
     async repeats({ store, repeat }) {
       await store.set('account:a', '100');
       await repeat((client) => once(client, 'pay', (each) => transfer(each, 'account:a', 'account:b', 30)));
@@ -125,12 +139,12 @@ export const MONEY: Table = {
       const overdraw = () => once(store, 'more', (each) => transfer(each, 'account:a', 'account:b', 80));
       await expect(overdraw()).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'account:a' });
       await store.incr('account:a', 10);
-      expect(await overdraw(), 'a refusal leaves no marker').toBe(true);
+      await expect(overdraw(), 'a refusal leaves no marker').resolves.toBeUndefined();
       expect(await valuesOf(store, 'account:')).toEqual({ 'account:a': '0', 'account:b': '110' });
     },
     async expires({ store, slow }) {
       await store.set('voucher', '50', MINUTE);
-      const isPaid = await transfer(slow(61), 'voucher', 'shop', 30);
+      const isPaid = await pay(slow(61), 'voucher', 'shop', 30);
       expect(await store.get('shop')).toBe(isPaid ? '30' : null);
     },
     async grows({ store }) {
@@ -139,25 +153,29 @@ export const MONEY: Table = {
         store.transact((each) => Promise.all(times(count, (i) => transfer(each, 'payer', `payee:${i}`, 1))));
       await expect(payAll(1500)).rejects.toMatchObject({ reason: 'TOO_LARGE' });
       await payAll(900);
-      expect([await store.get('payer'), await totalBalance(store, 'payee:')]).toEqual(['1100', 900n]);
+      expect([await store.get('payer'), await totalOf(store, 'payee:')]).toEqual(['1100', 900n]);
     },
     async inputs({ store }) {
       await setAll(store, { a: INT64_MAX, c: 5 });
-      for (const amount of INVALID_AMOUNTS) await expect(transfer(store, 'a', 'b', amount)).rejects.toThrow(RangeError);
-      expect([await transfer(store, 'c', 'c', 5), await transfer(store, 'c', 'c', 6)]).toEqual([true, false]);
+      for (const amount of INVALID_AMOUNTS) await expect(pay(store, 'a', 'b', amount)).rejects.toThrow(RangeError);
+      expect([await pay(store, 'c', 'c', 5), await pay(store, 'c', 'c', 6)]).toEqual([true, false]);
       await expect(once(store, 'self', (each) => transfer(each, 'c', 'c', 6))).rejects.toMatchObject(OUT_OF_BOUNDS);
-      expect(await transfer(store, 'a', 'b', INT64_MAX - 1n)).toBe(true);
-      await expect(transfer(store, 'c', 'b', 2)).rejects.toMatchObject({ ...OUT_OF_BOUNDS, key: 'b' });
+      expect(await pay(store, 'a', 'b', INT64_MAX - 1n)).toBe(true);
+      await expect(store.transact((each) => transfer(each, 'c', 'b', 2))).rejects.toMatchObject({
+        ...OUT_OF_BOUNDS,
+        key: 'b',
+      });
       // The caller's transaction commits although the transfer has thrown.
       await store.transact((each) => expect(transfer(each, 'c', USER_TEXT, 1)).rejects.toThrow('key'));
+      await expect(transfer(store, 'c', 'b', 1), 'a client is no transaction').rejects.toThrow(TypeError);
       expect(await valuesOf(store, '')).toEqual({ a: '1', b: `${INT64_MAX - 1n}`, c: '5' });
     },
   },
 
-  'examples/recipes.js placeOrder': {
+  'docs/guides/transactions.md placeOrder': {
     async repeats({ store, repeat }) {
       await store.set('stock:tea', '3');
-      expect(await repeat((client) => placeOrder(client, orderOf('7', 2)))).toContain(false);
+      expect(await repeat((client) => buy(client, orderOf('7', 2)))).toContain(false);
       await repeat((client) => once(client, 'buy', (each) => placeOrder(each, orderOf('8', 1))));
       expect(await store.get('stock:tea')).toBe('0');
       const soldOut = once(store, 'late', (each) => placeOrder(each, orderOf('9', 1)));
@@ -173,65 +191,46 @@ export const MONEY: Table = {
     async grows({ store }) {
       await Promise.all(times(1200, (i) => store.set(`stock:${i}`, '2')));
       const lines = times(1200, (i) => ({ product: `${i}`, count: 1 }));
-      await expect(placeOrder(store, { id: 'a', lines })).rejects.toMatchObject({ reason: 'TOO_LARGE' });
-      expect(await placeOrder(store, { id: 'a', lines: lines.slice(300) })).toBe(true);
-      expect(await totalBalance(store, 'stock:')).toBe(1500n);
+      await expect(buy(store, { id: 'a', lines })).rejects.toMatchObject({ reason: 'TOO_LARGE' });
+      expect(await buy(store, { id: 'a', lines: lines.slice(300) })).toBe(true);
+      expect(await totalOf(store, 'stock:')).toBe(1500n);
     },
     async inputs({ store }) {
       const stock = `stock:${keyPart(USER_TEXT)}`;
       await store.set(stock, `${LARGE_ID}`);
-      for (const count of INVALID_AMOUNTS)
-        await expect(placeOrder(store, orderOf('a', count))).rejects.toThrow(RangeError);
+      for (const count of INVALID_AMOUNTS) await expect(buy(store, orderOf('a', count))).rejects.toThrow(RangeError);
       const line = { product: USER_TEXT, count: LARGE_ID - 1n };
-      await expect(placeOrder(store, { id: '', lines: [line] })).rejects.toThrow(RangeError);
+      await expect(buy(store, { id: '', lines: [line] })).rejects.toThrow(RangeError);
       const unnamed = { id: LARGE_ID, lines: [line, { count: 1 }] };
       await store.transact((each) => expect(placeOrder(each, unnamed)).rejects.toThrow('keyPart'));
-      await expect(placeOrder(store, { id: USER_TEXT, lines: [line, line] })).rejects.toThrow('there is not enough');
-      expect(await placeOrder(store, { id: LARGE_ID, lines: [line] })).toBe(true);
-      expect(await placeOrder(store, orderOf(LARGE_ID + 1n, 1, USER_TEXT))).toBe(true);
+      await expect(buy(store, { id: USER_TEXT, lines: [line, line] })).rejects.toMatchObject({
+        ...OUT_OF_BOUNDS,
+        key: stock,
+      });
+      await expect(placeOrder(store, { id: LARGE_ID, lines: [line] }), 'a client is no transaction').rejects.toThrow(
+        TypeError,
+      );
+      expect(await buy(store, { id: LARGE_ID, lines: [line] })).toBe(true);
+      expect(await buy(store, orderOf(LARGE_ID + 1n, 1, USER_TEXT))).toBe(true);
       expect(await store.getJson(`order:${LARGE_ID}`)).toEqual({ id: LARGE_ID, lines: [line] });
       expect(await store.get(stock)).toBe('0');
     },
   },
 
-  'examples/recipes.js charge': chargeTrials('node'),
+  'raftkv charge': chargeTrials('node'),
   'examples/charge.py': { ...chargeTrials('python'), lacks: !hasPython && 'Python' },
   'examples/charge.sh': {
     ...chargeTrials('shell'),
     lacks: spawnSync('openssl', ['version']).status !== 0 && 'openssl',
   },
 
-  'examples/recipes.js totalBalance': {
-    repeats: 'It only reads.',
-    expires: 'It relies on no TTL.',
-    async grows({ store, newClient }) {
-      await Promise.all(times(1500, (i) => store.set(`account:${i}`, '100')));
-      let isSumming = true;
-      const payer = newClient();
-      // The first and the last key are on different pages of a listing.
-      const paying = times(8, async (i) => {
-        for (let turn = i; isSumming; turn++)
-          await transfer(payer, ...(turn % 2 ? ['account:0', 'account:999'] : ['account:999', 'account:0']), 1 + i);
-      });
-      const totals = new Set();
-      for (let i = 0; i < 20; i++) totals.add(await totalBalance(store, 'account:'));
-      isSumming = false;
-      await Promise.all(paying);
-      expect(totals).toEqual(new Set([150_000n]));
-    },
-    async inputs({ store }) {
-      expect(await totalBalance(store, 'account:')).toBe(0n);
-      await setAll(store, { 'account:a': INT64_MAX, 'account:b': 1234567890123456800n, 'account:padded': '9  ' });
-      await counter(store, 'account:debtor').add(-30);
-      expect(await totalBalance(store, 'account:')).toBe(INT64_MAX + 1234567890123456800n - 21n);
-    },
-  },
-
-  'examples/recipes.js useQuota': {
+  'docs/guides/counters.md useQuota': {
     async repeats({ store, repeat }) {
       freezeWallClock();
       expect(new Set(await repeat((client) => useQuota(client, QUOTA, 'ada', 'job', 6)))).toEqual(new Set([true]));
       expect(await useQuota(store, QUOTA, 'ada', 'other', 6)).toBe(false);
+      for (const cost of [0, 16, 1000])
+        await expect(useQuota(store, QUOTA, 'ada', 'job', cost)).rejects.toThrow('another cost');
       expect(await usedQuota(store)).toEqual(['6']);
     },
     async expires({ store, slow, pass }) {
@@ -252,7 +251,8 @@ export const MONEY: Table = {
       freezeWallClock();
       for (const cost of INVALID_AMOUNTS)
         await expect(useQuota(store, QUOTA, 'ada', 'a', cost)).rejects.toThrow(RangeError);
-      await expect(useQuota(store, { ...QUOTA, limit: undefined }, 'ada', 'a', 1)).rejects.toThrow(RangeError);
+      for (const limit of [undefined, null, -1, 0.5, '10'])
+        await expect(useQuota(store, { ...QUOTA, limit }, 'ada', 'a', 1), `${limit}`).rejects.toThrow();
       expect(await useQuota(store, { ...QUOTA, name: 'unlimited', limit: Infinity }, 'ada', 'a', 99)).toBe(true);
       await expect(useQuota(store, QUOTA, 'ada', '', 1)).rejects.toThrow(RangeError);
       const large = { name: USER_TEXT, limit: LARGE_ID, seconds: 60 };
@@ -262,7 +262,7 @@ export const MONEY: Table = {
     },
   },
 
-  'examples/recipes.js refundQuota': {
+  'docs/guides/counters.md refundQuota': {
     async repeats({ store, repeat }) {
       freezeWallClock();
       await Promise.all([useQuota(store, QUOTA, 'ada', 'kept', 5), useQuota(store, QUOTA, 'ada', 'failed', 3)]);

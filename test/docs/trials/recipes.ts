@@ -1,4 +1,4 @@
-/** The trials of examples/jobs.js, examples/shop.js, the locks guide, and what money.ts leaves of examples/recipes.js. */
+/** The trials of examples/jobs.js, examples/shop.js, and the guides' recipes for users, locks, mirrors and caches. */
 
 import { CACHE_ASIDE } from './recipes/cache-aside.ts';
 import { JOBS } from './recipes/jobs.ts';

@@ -31,7 +31,10 @@ export interface Trials {
   readonly lacks?: string | false;
 }
 
-/** By the recipe's file and name, as in `examples/recipes.js transfer`. A script in `examples` has only its file. */
+/**
+ * By the recipe's file and name, as in `docs/guides/transactions.md transfer`. A script in `examples` has only its
+ * file, a function of the library is `raftkv NAME`, and statements outside a function are `FILE#HEADING`.
+ */
 export type Table = Readonly<Record<string, Trials>>;
 
 export type TrialContext = Awaited<ReturnType<typeof newTrialContext>>;

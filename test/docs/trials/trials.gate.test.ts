@@ -12,7 +12,8 @@ import { ARRIVALS, newTrialContext, ROOT, slowAt, type Table } from './trial.ts'
 
 const TABLE: Table = { ...MONEY, ...RECIPES, ...GUIDES, ...CACHING, ...LANGUAGES, ...BACKUPS };
 
-const RECIPES_SOURCE = readFileSync(join(ROOT, 'examples/recipes.js'), 'utf8');
+/** These take their guarantees from several calls, as a recipe does. */
+const LIBRARY_FUNCTIONS = ['raftkv runOnce', 'raftkv charge', 'raftkv runEveryPeriod'];
 
 const filesIn = (folder: string) => readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`);
 const namesIn = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match.findLast(Boolean));
@@ -28,14 +29,13 @@ function recipesIn(file: string): string[] {
   const shown =
     /^(?:export )?(?:async )?(?:function\*?|class|def) (\w+)|^const (\w+) = (?:async )?\(.*\) =>|^# ([\w-]+\.sh)\b/gm;
   const blocks = [...text.matchAll(/^```\w.*\n([\s\S]*?)^```$/gm)].map(([, block = '']) => block);
-  // A block that quotes examples/recipes.js unchanged has its row under that file.
-  const code = blocks.filter((block) => !RECIPES_SOURCE.includes(block)).join('\n');
-  return namesIn(code, shown).map((name) => `${file} ${name}`);
+  return namesIn(blocks.join('\n'), shown).map((name) => `${file} ${name}`);
 }
 
 it('every recipe of the examples and the guides has its trials', () => {
   const recipes = [...filesIn('examples'), ...filesIn('docs/guides')].filter((file) => /\.\w+$/.test(file));
-  expect(Object.keys(TABLE).sort()).toEqual([...new Set(recipes.flatMap(recipesIn))].sort());
+  const named = Object.keys(TABLE).filter((row) => !row.includes('#'));
+  expect(named.sort()).toEqual([...new Set([...LIBRARY_FUNCTIONS, ...recipes.flatMap(recipesIn)])].sort());
 });
 
 describe.for(Object.entries(TABLE))('%s', ([, { repeats, expires, grows, inputs, lacks }]) => {

@@ -1,13 +1,13 @@
 /** The trials of the recipes that cache the rows of a database. */
 import { expect, vi } from 'vitest';
-import { recipes } from '../charges.ts';
+import { recipes } from '../shown.ts';
 import { LARGE_ID, type Table, USER_TEXT } from '../trial.ts';
 import { captureErrors } from './support.ts';
 
 const { readCached, changeCached } = recipes;
 
 export const CACHE_ASIDE: Table = {
-  'examples/recipes.js readCached': {
+  'docs/guides/caching-and-rate-limiting.md readCached': {
     async repeats({ store, repeat }) {
       captureErrors();
       expect(await repeat((client) => readCached(client, 'row', () => 'loaded'))).toEqual(['loaded', 'loaded']);
@@ -33,7 +33,11 @@ export const CACHE_ASIDE: Table = {
       const logged = captureErrors();
       for (const [i, value] of ['', null, 0, -1, LARGE_ID, USER_TEXT].entries())
         for (const load of [() => value, () => 'not cached']) expect(await readCached(store, `${i}`, load)).toBe(value);
+      const loadRow = () => ({ expiresAt: new Date(0), count: 5n });
+      const asJson = { expiresAt: '1970-01-01T00:00:00.000Z', count: 5 };
+      for (const read of ['a miss', 'a hit']) expect(await readCached(store, 'row', loadRow), read).toEqual(asJson);
       expect(logged).not.toHaveBeenCalled();
+      expect(await readCached(store, USER_TEXT, loadRow), 'a failed read').toEqual(asJson);
       const circular: unknown[] = [];
       circular.push(circular);
       for (const value of [circular, new Map([['a', 1]]), new (class Row {})()])
@@ -43,7 +47,7 @@ export const CACHE_ASIDE: Table = {
       expect(await readCached(store, 'text', () => 'loaded')).toBe('loaded');
     },
   },
-  'examples/recipes.js changeCached': {
+  'docs/guides/caching-and-rate-limiting.md changeCached': {
     async repeats({ store, repeat }) {
       await readCached(store, 'row', () => 'old');
       const results = await repeat((client) => changeCached(client, 'row', () => 'written', vi.fn()));

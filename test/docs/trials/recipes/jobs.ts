@@ -1,8 +1,7 @@
 /** The trials of examples/jobs.js. */
 import { expect } from 'vitest';
-import type { RaftkvClient, TransactionContext } from '../../../../src/library/main.ts';
+import { type RaftkvClient, runOnce, type TransactionContext } from '../../../../src/library/main.ts';
 import { example, type Handler } from '../../jobs.ts';
-import { recipes } from '../charges.ts';
 import { LARGE_ID, type Table, USER_TEXT } from '../trial.ts';
 import { MANY, NAMES, outlastHolder, runUntil, times, valuesOf } from './support.ts';
 
@@ -45,7 +44,7 @@ export const JOBS: Table = {
   'examples/jobs.js enqueue': {
     async repeats({ store, repeat }) {
       const request = (transaction: TransactionContext) => enqueue(transaction, 'mail', 1);
-      const ids = await repeat((client) => recipes.runOnce(client, 'ada', 'key', { ttlSeconds: 60 }, request));
+      const ids = await repeat((client) => runOnce(client, { scope: 'ada', id: 'key', ttlSeconds: 60 }, request));
       expect(new Set(ids).size).toBe(1);
       expect(await valuesOf(store, 'jobs:')).toHaveLength(1);
     },

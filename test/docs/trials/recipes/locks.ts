@@ -2,14 +2,22 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, vi } from 'vitest';
-import { keyPart, type RaftkvClient, type TransactionContext } from '../../../../src/library/main.ts';
+import { keyPart, type RaftkvClient, runEveryPeriod, type TransactionContext } from '../../../../src/library/main.ts';
 import { freezeWallClock } from '../../../support/frozen-wall-clock.ts';
 import { example } from '../../jobs.ts';
-import { recipes } from '../charges.ts';
-import { LARGE_ID, ROOT, type Table, USER_TEXT } from '../trial.ts';
-import { captureErrors, fill, MANY, NAMES, outlastHolder, runUntil, times, valuesOf } from './support.ts';
-
-const { withLock, runScheduler, runEveryPeriod } = recipes;
+import { runScheduler } from '../shown.ts';
+import { LARGE_ID, ROOT, type Table } from '../trial.ts';
+import {
+  captureErrors,
+  captureWarnings,
+  fill,
+  MANY,
+  NAMES,
+  outlastHolder,
+  runUntil,
+  times,
+  valuesOf,
+} from './support.ts';
 
 type Holder = Pick<RaftkvClient, 'transact'>;
 
@@ -47,7 +55,7 @@ function missDays(store: RaftkvClient, name: string | number | bigint, days: num
 
 const report = (transaction: TransactionContext, date: Date) => transaction.incr(`report:${date.getTime()}`);
 const reportDaily = (store: RaftkvClient, signal: AbortSignal, job = report) =>
-  runEveryPeriod(store, 'report', { periodMs: DAY_MS, signal }, job);
+  runEveryPeriod(store, 'report', { periodMs: DAY_MS, signal, onError() {} }, job);
 
 /** Runs the guide's program for invoices, until one night's jobs have finished. */
 async function invoice(store: RaftkvClient, buildInvoice: (customer: unknown) => unknown = (customer) => customer) {
@@ -62,34 +70,7 @@ async function invoice(store: RaftkvClient, buildInvoice: (customer: unknown) =>
 }
 
 export const LOCKS: Table = {
-  'examples/recipes.js withLock': {
-    async repeats({ store, repeat, pass }) {
-      const results = await repeat((client) =>
-        withLock(client, 'lock', () => countUnsafely(store)).catch(outlastHolder(pass)),
-      );
-      expect(await store.get('runs')).toBe(`${results.length}`);
-      expect(await store.get('lock')).toBeNull();
-    },
-    async expires({ store, newClient, pass }) {
-      const overtaken = async (held: Holder) => {
-        pass(11);
-        await withLock(newClient(), 'lock', count);
-        await count(held);
-      };
-      await expect(withLock(store, 'lock', overtaken)).rejects.toMatchObject(LOCK_LOST);
-      expect(await store.get('runs')).toBe('1');
-    },
-    async grows({ store, newClient }) {
-      const clients = times(4, () => newClient());
-      await Promise.all(times(100, (i) => withLock(clients[i % 4], 'lock', () => countUnsafely(store))));
-      expect(await store.get('runs')).toBe('100');
-    },
-    async inputs({ store }) {
-      await expect(withLock(store, USER_TEXT, expect.unreachable)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
-      for (const name of NAMES) expect(await withLock(store, `lock:${keyPart(name)}`, () => name)).toBe(name);
-    },
-  },
-  'examples/recipes.js runScheduler': {
+  'docs/guides/locks.md#leader-election': {
     repeats: 'It serves no request. recipes.gate.test.ts starts it on two clients at once.',
     async expires({ store, newClient, pass }) {
       await schedule(store, async (leadership) => {
@@ -105,9 +86,8 @@ export const LOCKS: Table = {
     },
     inputs: 'It takes only a function and a signal.',
   },
-  'examples/recipes.js runEveryPeriod': {
+  'raftkv runEveryPeriod': {
     async repeats({ store, repeat }) {
-      captureErrors();
       await missDays(store, 'report', 1);
       const read = () => valuesOf(store, 'report:');
       await repeat((client) => runUntil((signal) => reportDaily(client, signal), read, ['1']));
@@ -139,8 +119,10 @@ export const LOCKS: Table = {
       );
     },
     async inputs({ store }) {
-      for (const periodMs of [-1, LARGE_ID, Infinity])
-        await expect(runEveryPeriod(store, 'report', { periodMs }, report)).rejects.toThrow(RangeError);
+      for (const periodMs of [-1, 0, 3_600_000 / 7, LARGE_ID, Infinity, undefined])
+        await expect(runEveryPeriod(store, 'report', { periodMs: periodMs as number }, report)).rejects.toMatchObject({
+          code: 'REQUEST_INVALID',
+        });
       for (const name of NAMES) await missDays(store, name, 1);
       const job = ({ sum }: TransactionContext) => sum('runs', 1);
       const runAll = (signal: AbortSignal) =>
@@ -153,6 +135,7 @@ export const LOCKS: Table = {
     async repeats({ store, repeat, pass }) {
       await Promise.all([fill(store, 'customer:', 250), missDays(store, 'invoices', 1)]);
       captureErrors();
+      captureWarnings();
       await repeat((client) => invoice(client).catch(outlastHolder(pass)));
       expect(await valuesOf(store, 'invoice:')).toHaveLength(250);
     },

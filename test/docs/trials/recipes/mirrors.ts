@@ -1,30 +1,31 @@
 /** The trials of the recipes for service discovery, configuration and the near cache. */
 import { expect, vi } from 'vitest';
 import type { RaftkvClient } from '../../../../src/library/main.ts';
-import { recipes } from '../charges.ts';
+import { findServices, followLimits, openNearCache, recipes, registerService } from '../shown.ts';
 import { LARGE_ID, type Table, USER_TEXT } from '../trial.ts';
 import { fill, MANY, NAMES, runUntil, times, valuesOf } from './support.ts';
 
-const { registerService, findServices, followConfig, validEntries, openNearCache } = recipes;
+const { validEntries } = recipes;
 
 const ONLY_READS = 'It only reads, so a repetition changes nothing.';
+const CONFIG = 'config:limits';
 const ADDRESS = '10.0.0.7:8080';
 
 const addressesOf = async (store: RaftkvClient, name: unknown) => (await findServices(store, name))();
 
-/** Follows `config`, and calls `change` once the first value has arrived. */
+/** Follows the configuration, and calls `change` once the first value has arrived. */
 async function expectConfigs(store: RaftkvClient, change: () => unknown, expected: unknown[]) {
   const seen: unknown[] = [];
   const onChange = (value: unknown) => seen.push(value) === 1 && change();
   await runUntil(
-    (signal) => followConfig(store, 'config', onChange, signal),
+    (signal) => followLimits(store, onChange, signal),
     () => seen,
     expected,
   );
 }
 
 export const MIRRORS: Table = {
-  'examples/recipes.js registerService': {
+  'docs/guides/configuration-and-discovery.md#service-discovery': {
     async repeats({ store, repeat }) {
       await repeat((client) => registerService(client, 'api', ADDRESS));
       expect(await addressesOf(store, 'api')).toEqual([ADDRESS]);
@@ -45,7 +46,7 @@ export const MIRRORS: Table = {
       expect((await addressesOf(store, USER_TEXT)).sort()).toEqual(addresses.sort());
     },
   },
-  'examples/recipes.js findServices': {
+  'docs/guides/configuration-and-discovery.md getAddresses': {
     repeats: ONLY_READS,
     async expires({ store, slow, pass }) {
       await store.set('service:api:crashed', ADDRESS, { ttlSeconds: 10 });
@@ -62,26 +63,26 @@ export const MIRRORS: Table = {
       for (const [i, name] of NAMES.entries()) expect(await addressesOf(store, name)).toEqual([`host-${i}`]);
     },
   },
-  'examples/recipes.js followConfig': {
+  'docs/guides/configuration-and-discovery.md#watch-configuration-for-changes': {
     repeats: ONLY_READS,
     async expires({ store, pass }) {
-      await store.set('config', '1', { ttlSeconds: 10 });
+      await store.set(CONFIG, '1', { ttlSeconds: 10 });
       await expectConfigs(store, () => pass(11), [1, null]);
     },
     async grows({ store }) {
       const large = times(20_000, String);
-      await fill(store, 'config');
-      await expectConfigs(store, () => store.setJson('config', large), [null, large]);
+      await fill(store, CONFIG);
+      await expectConfigs(store, () => store.setJson(CONFIG, large), [null, large]);
     },
     async inputs({ store }) {
       const unusual = { id: LARGE_ID, limit: -1, text: USER_TEXT };
-      await store.setJson('config', false);
-      await expectConfigs(store, () => store.setJson('config', unusual), [false, unusual]);
-      await store.set('config', 'not JSON');
-      await expect(followConfig(store, 'config', vi.fn())).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
+      await store.setJson(CONFIG, false);
+      await expectConfigs(store, () => store.setJson(CONFIG, unusual), [false, unusual]);
+      await store.set(CONFIG, 'not JSON');
+      await expect(followLimits(store, vi.fn())).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
     },
   },
-  'examples/recipes.js validEntries': {
+  'docs/guides/configuration-and-discovery.md validEntries': {
     repeats: ONLY_READS,
     async expires({ store, pass }) {
       await store.set('flag:a', '1');
@@ -105,26 +106,25 @@ export const MIRRORS: Table = {
       expect(invalid).toEqual(['flag:0', 'flag:1']);
     },
   },
-  'examples/recipes.js openNearCache': {
+  'docs/guides/caching-and-rate-limiting.md#near-cache': {
     repeats: ONLY_READS,
     async expires({ store, slow, pass }) {
       await store.set('price:tea', '3', { ttlSeconds: 10 });
-      const prices = await openNearCache(slow(11), 'price:');
+      const { prices } = await openNearCache(slow(11));
       pass(11);
-      expect(await prices.getNewest('price:tea')).toBeNull();
+      await prices.current();
+      expect(prices.items.size).toBe(0);
     },
     async grows({ store }) {
       await fill(store, 'price:');
-      const prices = await openNearCache(store, 'price:');
-      expect(times(MANY, (i) => prices.get(`price:${i}`))).toEqual(times(MANY, String));
+      const { prices, price } = await openNearCache(store);
+      expect({ count: prices.items.size, price }).toEqual({ count: MANY, price: null });
     },
     async inputs({ store }) {
-      const prices = await openNearCache(store, 'price:');
       for (const value of NAMES.map(String)) {
-        await store.set('price:é', value);
-        expect(await prices.getNewest('price:é')).toBe(value);
+        await store.set('price:tea', value);
+        expect((await openNearCache(store)).price).toBe(value);
       }
-      expect(prices.get(`price:${USER_TEXT}`)).toBeNull();
     },
   },
 };

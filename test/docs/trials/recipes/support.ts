@@ -30,6 +30,11 @@ export function captureErrors() {
   return logged;
 }
 
+export function captureWarnings(): void {
+  const warned = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  onTestFinished(() => warned.mockRestore());
+}
+
 /** Runs `program` until `read` returns `expected`, and then stops it. */
 export async function runUntil(
   program: (signal: AbortSignal) => Promise<unknown>,

@@ -2,19 +2,28 @@
 import { expect } from 'vitest';
 import { keyPart } from '../../../../src/library/main.ts';
 import { freezeWallClock } from '../../../support/frozen-wall-clock.ts';
-import { recipes } from '../charges.ts';
+import { recipes } from '../shown.ts';
 import { LARGE_ID, type Table, USER_TEXT } from '../trial.ts';
 import { MANY, NAMES, times, valuesOf } from './support.ts';
 
-const { sessionKey, createSession, readSession, logOutEverywhere, isAllowed, saveUser } = recipes;
+const { encodeUser, sessionKey, createSession, readSession, logOutEverywhere, isAllowed, saveUser } = recipes;
 
 const SESSION_SECONDS = 1800;
-const MISSING_USERS = [undefined, null, { name: 'ada' }];
+const MISSING_USERS = [undefined, null, { name: 'ada' }, []];
 const LIMIT = { requests: 3, seconds: 60 };
 const ADA = { id: '1', email: 'ada@example.org' };
 
 export const USERS: Table = {
-  'examples/recipes.js sessionKey': {
+  'docs/guides/sessions.md encodeUser': {
+    repeats: 'It only encodes a name.',
+    expires: 'It only encodes a name.',
+    grows: 'Its only data is the name, and the trial of its inputs has long ones.',
+    async inputs() {
+      for (const user of MISSING_USERS) expect(() => encodeUser(user)).toThrow(RangeError);
+      expect(new Set(NAMES.map((name) => encodeUser(name))).size).toBe(NAMES.length);
+    },
+  },
+  'docs/guides/sessions.md sessionKey': {
     repeats: 'It only computes a key.',
     expires: 'It only computes a key.',
     grows: 'Its only data is the id, and the trial of its inputs has long ones.',
@@ -23,7 +32,7 @@ export const USERS: Table = {
       for (const id of ids) expect(await store.add(sessionKey(id), '')).toBe(true);
     },
   },
-  'examples/recipes.js createSession': {
+  'docs/guides/sessions.md createSession': {
     async repeats({ store, repeat }) {
       for (const id of await repeat((client) => createSession(client, 'ada')))
         expect(await readSession(store, id)).toEqual({ user: 'ada' });
@@ -42,7 +51,7 @@ export const USERS: Table = {
       }
     },
   },
-  'examples/recipes.js readSession': {
+  'docs/guides/sessions.md readSession': {
     async repeats({ store, repeat }) {
       const id = await createSession(store, 'ada');
       expect(await repeat((client) => readSession(client, id))).toEqual([{ user: 'ada' }, { user: 'ada' }]);
@@ -68,7 +77,7 @@ export const USERS: Table = {
         expect(await readSession(store, forged)).toBeNull();
     },
   },
-  'examples/recipes.js logOutEverywhere': {
+  'docs/guides/sessions.md logOutEverywhere': {
     async repeats({ store, repeat }) {
       await Promise.all(['ada', 'ada', 'grace'].map((user) => createSession(store, user)));
       await repeat((client) => logOutEverywhere(client, 'ada'));
@@ -91,7 +100,7 @@ export const USERS: Table = {
       for (const user of users) expect(await logOutEverywhere(store, `${user}`)).toBe(1);
     },
   },
-  'examples/recipes.js isAllowed': {
+  'docs/guides/caching-and-rate-limiting.md isAllowed': {
     async repeats({ store, repeat }) {
       freezeWallClock();
       // A repetition costs the server as much as any request, so it counts.
@@ -123,7 +132,7 @@ export const USERS: Table = {
         expect(await isAllowed(store, 'ada', { ...LIMIT, requests })).toBe(requests > 0);
     },
   },
-  'examples/recipes.js saveUser': {
+  'docs/guides/transactions.md saveUser': {
     async repeats({ store, repeat }) {
       await saveUser(store, { ...ADA, email: 'old@example.org' });
       await repeat((client) => saveUser(client, ADA));
@@ -139,7 +148,7 @@ export const USERS: Table = {
       for (const id of [...NAMES, 42, LARGE_ID + 1n]) {
         const user = { id, email: `${id}@example.org` };
         for (const saved of [user, user, { ...user, id: `${id}` }]) await saveUser(store, saved);
-        expect(await store.get(`email:${keyPart(user.email)}`)).toBe(`${id}`);
+        expect(await store.get(`email:${keyPart(user.email.toLowerCase())}`)).toBe(`${id}`);
         await expect(saveUser(store, { ...user, id: 'other' })).rejects.toThrow('another user');
       }
       await expect(saveUser(store, { email: ADA.email })).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
