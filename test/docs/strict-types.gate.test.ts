@@ -48,6 +48,9 @@ const DECLARATIONS = `
   declare function runNextJob(leadership: import('raftkv').Fenced<RaftkvClient>): Promise<void>;
   declare function sendEmail(order: number, options: { idempotencyKey: string; signal?: AbortSignal }): Promise<void>;`;
 
+/** The blocks for containers are fragments. test/kubernetes/application.ts adds these too. */
+const POD_IMPORTS = "import { readFileSync } from 'node:fs';\nimport { connect } from 'raftkv';\n";
+
 /** The module that the sessions guide leaves to its reader. */
 const USERS = `
   export declare function findUserId(name: string): Promise<string | null>;
@@ -72,10 +75,10 @@ it('the examples, and the JavaScript of the README, the guides and the tutorial,
   writeFile(folder, 'checked/session-data.d.ts', blocksOf('sessions', /^\/\/ session-data/).join(''));
   for (const page of PAGES) {
     const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
-    for (const { 1: code = '', index } of text.matchAll(/^```js\b.*\n([\s\S]*?)^```$/gm)) {
+    for (const { 1: mark, 2: code = '', index } of text.matchAll(/^```js\b ?(.*)\n([\s\S]*?)^```$/gm)) {
       const earlier = text.slice(0, index);
       const name = `${basename(page, '.md')}-line-${earlier.split('\n').length}`;
-      writeBlock(folder, name, withEarlierDefinitions(code, earlier));
+      writeBlock(folder, name, mark === 'containers' ? POD_IMPORTS + code : withEarlierDefinitions(code, earlier));
     }
   }
   expect(readdirSync(join(folder, 'checked')).length).toBeGreaterThan(50);

@@ -78,7 +78,7 @@ function chargeTrials(language: keyof typeof CHARGERS): Trials {
       expect(await charge(context, { ...large, account: 'other', amount: 4 }), 'an equal id').toBe(5n);
       expect(await charge(context, { ...large, amount: 0, id: LARGE_ID })).toBe(5n);
       await counter(store, 'app:other').add(-35);
-      expect(await charge(context, { ...large, account: 'other' }), 'a repetition in debt').toBe(-30n);
+      expect(await charge(context, { ...large, account: 'other', amount: 4 }), 'a repetition in debt').toBe(-30n);
       expect(await charge(context, { ...large, account: 'other', amount: 1, id: 'new' })).toBeNull();
       const before = await valuesOf(store, '');
       const invalid = [{ amount: -1 }, { amount: 0.5 }, { id: '' }, { ttlSeconds: 0 }];

@@ -112,8 +112,7 @@ export const MIRRORS: Table = {
       await store.set('price:tea', '3', { ttlSeconds: 10 });
       const { prices } = await openNearCache(slow(11));
       pass(11);
-      await prices.current();
-      expect(prices.items.size).toBe(0);
+      await expect.poll(() => prices.items.size).toBe(0);
     },
     async grows({ store }) {
       await fill(store, 'price:');
