@@ -111,6 +111,8 @@ export const MIRRORS: Table = {
     async expires({ store, slow, pass }) {
       await store.set('price:tea', '3', { ttlSeconds: 10 });
       const { prices } = await openNearCache(slow(11));
+      // The fake replica applies clock entries at the last write's index, and the mirror is current up to that index.
+      await store.set('other', '');
       pass(11);
       await expect.poll(() => prices.items.size).toBe(0);
     },
