@@ -43,7 +43,9 @@ export function withEarlierDefinitions(block: string, earlier: string): string {
   for (const [name] of [...importsIn(block), ...functionsIn(block)]) available.delete(name);
   let completed = block;
   for (;;) {
-    const used = [...available].find(([name]) => new RegExp(`(?<![.\\w])${name}\\(|instanceof ${name}\\b`).test(completed));
+    const used = [...available].find(([name]) =>
+      new RegExp(`(?<![.\\w])${name}\\(|instanceof ${name}\\b`).test(completed),
+    );
     if (used === undefined) return completed;
     available.delete(used[0]);
     completed = `${used[1]}\n${completed}`;
