@@ -23,7 +23,7 @@ export const REQUEST_OPTION_RULES: OptionRules<RequestOptions> = {
   signal: SIGNAL_RULE,
 };
 
-export const REPEAT_REMEDY = 'Repeat the call with the same id. It takes effect only once.';
+const REPEAT_REMEDY = 'Repeat the call with the same id. It takes effect only once.';
 
 /** @param difference completes "the id was used …" */
 export function idReusedError(operation: string, id: RequestOptions['id'], difference: string): RaftkvError {
