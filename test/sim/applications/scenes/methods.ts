@@ -35,15 +35,15 @@ export const methodScripts: Scripts = {
     s.equal('the count of deleteAll', await s.store.deleteAll('p:'), keys.length);
   },
 
-  async 'deleteAll spares concurrent writes, and reports a missing permission'(s) {
+  async 'deleteAll deletes an item that is rewritten meanwhile, and reports a missing permission'(s) {
     await Promise.all([s.other.set('p:a', '1'), s.other.set('p:b', '1'), s.store.list('p:'), s.warmUp()]);
     s.link.roundTripMs = 200;
     const deleting = s.store.deleteAll('p:');
     await s.sleep(200);
     await s.other.set('p:b', '2');
-    s.equal('the count', await deleting, 1);
-    s.equal('the rewritten item', await s.other.get('p:b'), '2');
-    await Promise.all([s.other.set('p:a', '1'), s.grant(['p:a'], [''])]);
+    s.equal('the count', await deleting, 2);
+    s.equal('the rewritten item', await s.other.get('p:b'), null);
+    await Promise.all([s.other.set('p:a', '1'), s.other.set('p:b', '1'), s.grant(['p:a'], [''])]);
     await s.ends('a partly denied deleteAll', s.store.deleteAll('p:'), 'ACCESS_REFUSED');
   },
 
