@@ -15,6 +15,7 @@ it('simulated applications get what the manual promises, and a seed gives the sa
 it('a hundred or more seeds check every property, and replay exactly', { tags: 'long' }, async () => {
   const safety = ['order', 'once', 'isolation', 'exclusion', 'true errors', 'mirrors', 'quota', 'bounds'];
   const progress = ['completion', 'independence', 'no starvation', 'keeping', 'noticing', 'cleanup', 'cost', 'aborts'];
+  const once = ['runOnce', 'charge', 'periodic jobs'];
   const scenes = [
     'items',
     'methods',
@@ -26,7 +27,7 @@ it('a hundred or more seeds check every property, and replay exactly', { tags: '
     'sessions',
     'load',
   ];
-  const unchecked = new Set([...safety, ...progress, ...scenes].map((property) => `checked: ${property}`));
+  const unchecked = new Set([...safety, ...progress, ...once, ...scenes].map((property) => `checked: ${property}`));
   // Which seeds reach a rare property changes with the workloads.
   for (let seed = 100; seed < (unchecked.size === 0 ? 200 : 400); seed++) {
     const { counts, traceHash } = await runChecked(seed, runSeed);

@@ -1,3 +1,4 @@
+import { Random } from '../../support/random.ts';
 import { FaultCounts } from '../fault-counts.ts';
 import type { RunResult } from '../run-result.ts';
 import { World } from '../world.ts';
@@ -9,10 +10,13 @@ import { Stage, type Workload } from './stage.ts';
 import { balances } from './workloads/balances.ts';
 import { caches } from './workloads/caches.ts';
 import { callOrder } from './workloads/call-order.ts';
+import { charges } from './workloads/charges.ts';
 import { contention } from './workloads/contention.ts';
 import { counters } from './workloads/counters.ts';
 import { holds } from './workloads/holds.ts';
 import { locks } from './workloads/locks.ts';
+import { orders } from './workloads/orders.ts';
+import { periodicJobs } from './workloads/periodic-jobs.ts';
 import { quotas } from './workloads/quotas.ts';
 import { sales } from './workloads/sales.ts';
 import { loadScenes, overloadScenes, SEEDS_PER_SCRIPTED_RUN, scenes } from './workloads/scenes.ts';
@@ -55,6 +59,11 @@ const WORKLOADS = [
   sessions,
   caches,
 ];
+
+/** What must take effect once. These use separate keys and few calls, so one run can have them all. */
+const ONCE_WORKLOADS = [orders, charges, periodicJobs];
+/** Of the random mixes. */
+const ONCE_SHARE = 0.15;
 
 /** Of the runs that play no other scenes. */
 const LOAD_SHARE = 0.18;
@@ -101,6 +110,9 @@ export function runSeed(
 function chooseWorkloads({ seed, random }: Stage): typeof WORKLOADS {
   if (seed % SEEDS_PER_SCRIPTED_RUN === 0) return [scenes];
   if (random.chance(LOAD_SHARE)) return [seed % SEEDS_PER_OVERLOAD_RUN === 0 ? overloadScenes() : loadScenes];
+  // With a generator of its own, this share does not affect the other seeds, which planted bugs rely on.
+  const own = new Random(seed, 42);
+  if (own.chance(ONCE_SHARE)) return own.chance(0.7) ? ONCE_WORKLOADS : [own.pick(ONCE_WORKLOADS)];
   return [...new Set(Array.from({ length: random.pick([1, 1, 1, 2]) }, () => random.pick(WORKLOADS)))];
 }
 

@@ -12,6 +12,7 @@ import { memberMutants } from './member-mutants.ts';
 import { mirrorMutants } from './mirror-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
+import { onceMutants } from './once-mutants.ts';
 import { changed } from './patched.ts';
 import { programMutants } from './program-mutants.ts';
 import { quotaMutants } from './quota-mutants.ts';
@@ -43,6 +44,7 @@ export const allMutants: readonly Mutant[] = [
   ...callMutants,
   ...backlogMutants,
   ...coordinationMutants,
+  ...onceMutants,
   ...adapterMutants,
   ...programMutants,
   ...quotaMutants,
