@@ -86,8 +86,8 @@ export const callMutants: readonly Mutant[] = [
     fault: 'never releases the keys of a transaction that sends no commit, so later calls wait for it',
     file: 'client/transaction.ts',
     within: '#runAttempt',
-    find: 'finally { place?.release(); }',
-    replace: 'finally {}',
+    find: 'finally { stopListening(); place?.release(); }',
+    replace: 'finally { stopListening(); }',
     applications: true,
   },
   {
