@@ -267,12 +267,13 @@ class Store:
         response = _expect(self._send('GET', _path(key)), 200, 404)
         return Item(response.body.decode(), response.cas) if response.status == 200 else None
 
-    def keys(self, prefix=''):
+    def keys(self, prefix='', *, reverse=False):
         """Yields the keys under the prefix, in byte order, a page at a time. An empty prefix matches every key.
 
+        With `reverse`, the order is descending.
         Deleting the keys in a loop is not atomic, so stop the writers first.
         """
-        path = f'/items?prefix={quote(prefix, safe="")}&values=false'
+        path = f'/items?prefix={quote(prefix, safe="")}&values=false' + ('&reverse=true' if reverse else '')
         while path:
             page = json.loads(_expect(self._send('GET', path), 200).body)
             yield from (_text(item, 'key') for item in page['items'])

@@ -122,8 +122,10 @@ export interface DeleteAllOptions extends CallOptions {
 }
 
 export interface IterateOptions extends CallOptions {
-  /** Starts after this key. */
+  /** Starts after this key, in the listing's own order: with `reverse`, at the next lower key. */
   readonly after?: string | undefined;
+  /** Lists the keys in descending order. */
+  readonly reverse?: boolean | undefined;
 }
 
 export interface ListOptions extends IterateOptions {

@@ -46,7 +46,11 @@ export const DELETE_ALL_OPTION_RULES: OptionRules<DeleteAllOptions> = {
   allowEmptyPrefix: BOOLEAN_RULE,
   signal: SIGNAL_RULE,
 };
-const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = { after: TEXT_RULE, signal: SIGNAL_RULE };
+const ITERATE_OPTION_RULES: OptionRules<IterateOptions> = {
+  after: TEXT_RULE,
+  reverse: BOOLEAN_RULE,
+  signal: SIGNAL_RULE,
+};
 const LIST_OPTION_RULES: OptionRules<ListOptions> = {
   ...ITERATE_OPTION_RULES,
   limit: {
@@ -80,10 +84,10 @@ export class Listings {
 
   async list(prefix: string, options: ListOptions = {}, scope?: CallScope): Promise<Map<string, Item>> {
     checkOptions(options, LIST_OPTION_RULES);
-    const { after, limit = Number.POSITIVE_INFINITY } = options;
+    const { limit = Number.POSITIVE_INFINITY } = options;
     const items = new Map<string, Item>();
     const flags = () => `${FLAGS_WITH_VALUES} L${Math.min(limit - items.size, PAGE_ITEMS_MAX)}`;
-    for await (const page of this.#fetchPages(prefix, flags, after, (request) => request(scope))) {
+    for await (const page of this.#fetchPages(prefix, flags, options, (request) => request(scope))) {
       for (const [key, item] of this.#decode(page)) items.set(key, item);
       if (items.size === limit) break;
     }
@@ -92,18 +96,17 @@ export class Listings {
 
   async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {
     checkOptions(options, ITERATE_OPTION_RULES);
-    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_VALUES, options.after, run))
-      yield* this.#decode(page);
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_VALUES, options, run)) yield* this.#decode(page);
   }
 
   async *keys(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<string> {
     checkOptions(options, ITERATE_OPTION_RULES);
-    for await (const page of this.#fetchPages(prefix, () => FLAGS_KEYS_ONLY, options.after, run))
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_KEYS_ONLY, options, run))
       for (const [key] of this.#decode(page)) yield key;
   }
 
   async *flags(prefix: string, run: RunRequest): AsyncGenerator<[key: string, flags: number]> {
-    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_CLIENT_FLAGS, undefined, run))
+    for await (const page of this.#fetchPages(prefix, () => FLAGS_WITH_CLIENT_FLAGS, {}, run))
       for (const [key, { flags }] of this.#decode(page)) yield [key, flags];
   }
 
@@ -120,7 +123,7 @@ export class Listings {
       const pages = this.#fetchPages(
         prefix,
         () => FLAGS_KEYS_ONLY,
-        undefined,
+        {},
         (request) => request(scope),
       );
       let isEmpty = true;
@@ -149,8 +152,9 @@ export class Listings {
     );
   }
 
-  #fetchPages(prefix: string, flags: () => string, after: string | undefined, run: RunRequest): AsyncGenerator<Page> {
-    const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))}`;
+  #fetchPages(prefix: string, flags: () => string, options: IterateOptions, run: RunRequest): AsyncGenerator<Page> {
+    const { after, reverse } = options;
+    const command = `list ${encodePrefixArgument(checkPrefix(prefix, this.#keyPrefix))}${reverse ? ' r' : ''}`;
     const fetchPage = async (cursor: string): Promise<Page> => {
       const request = joinWithCrlf([`${command} ${flags()}${cursor && ` A${cursor}`}`]);
       const { line, before = [] } = await run((scope) =>

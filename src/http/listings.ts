@@ -1,5 +1,6 @@
 /** The queries of `GET /items` and `GET /locks`: how they are read, and how that of the next page is written. */
 import { KeyPattern } from '../base/key-pattern.ts';
+import { ASCENDING, DESCENDING } from '../kv/items/direction.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { encodeKey } from '../memcached/items.ts';
 import type { ListingRequest } from '../requests/arguments.ts';
@@ -8,8 +9,8 @@ import { readQuery } from './uri.ts';
 
 type Query = ReadonlyMap<string, string>;
 
-const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'match', 'key', 'from'];
-const RANGE_PARAMETERS = ['prefix', 'from', 'separator', 'match'];
+const PAGE_PARAMETERS = ['limit', 'values', 'separator', 'match', 'reverse', 'key', 'from'];
+const RANGE_PARAMETERS = ['prefix', 'from', 'separator', 'match', 'reverse'];
 
 export const NEXT_PAGE_REMEDY =
   'For the next page, request the path in `next` as it is. GET /openapi.json describes all parameters.';
@@ -27,6 +28,7 @@ const NOT_WITH_KEYS = badRequestReply(
 );
 const BAD_LIMIT = badRequestReply('limit must be a positive integer', 'Omit it to get a full page.');
 const BAD_VALUES = badRequestReply('values must be true or false', 'Omit it to get the values.');
+const BAD_REVERSE = badRequestReply('reverse must be true or false', 'Omit it for ascending order.');
 const BAD_SEPARATOR = badRequestReply(
   `separator must be 1 to ${KEY_BYTES_MAX} bytes long`,
   'Omit it for a flat listing.',
@@ -49,7 +51,7 @@ const hasKeyLength = ({ length }: string): boolean => length > 0 && length <= KE
  */
 export function readListing(query: Query, queryText: string, isStream: boolean): ListingRequest | Buffer {
   const [key, from] = [bytesOf(query.get('prefix')), bytesOf(query.get('from'))];
-  const [limit, values = 'true', separator, match] = PAGE_PARAMETERS.map((name) => query.get(name));
+  const [limit, values = 'true', separator, match, reverse = 'false'] = PAGE_PARAMETERS.map((name) => query.get(name));
   const names: string[] = [];
   if (query.has('key')) readQuery(queryText, [...query.keys()], names);
   if (!isStream && query.get('position')) return ONLY_FOR_STREAMS;
@@ -59,11 +61,19 @@ export function readListing(query: Query, queryText: string, isStream: boolean):
   if (names.length > 0 && RANGE_PARAMETERS.some((name) => query.has(name))) return NOT_WITH_KEYS;
   if (limit !== undefined && !/^[1-9]\d*$/.test(limit)) return BAD_LIMIT;
   if (values !== 'true' && values !== 'false') return BAD_VALUES;
+  if (reverse !== 'true' && reverse !== 'false') return BAD_REVERSE;
   if (separator !== undefined && !hasKeyLength(separator)) return BAD_SEPARATOR;
   if (match !== undefined && (match === '' || match.length > PATTERN_BYTES_MAX || separator)) return BAD_MATCH;
   const pattern = match === undefined ? undefined : new KeyPattern(bytesOf(match));
+  const direction = reverse === 'true' ? DESCENDING : ASCENDING;
   return {
-    ...{ kind: 'listing', key, from, position: null, isExact: false, omitsValues: values === 'false' },
+    kind: 'listing',
+    key,
+    isExact: false,
+    direction,
+    from: from.length === 0 ? direction.firstKeyWith(from) : from,
+    position: null,
+    omitsValues: values === 'false',
     cluster: query.get('cluster'),
     ...(pattern && { pattern, key: pattern.narrow(key) ?? key, isExact: !pattern.hasWildcard }),
     ...(limit !== undefined && { itemsMax: Math.min(Number(limit), Number.MAX_SAFE_INTEGER) }),
@@ -82,7 +92,7 @@ function hasMisplacedNext(query: Query): boolean {
 
 /** @param next the first key of the next page */
 export function nextPageUrl(listing: ListingRequest, next: Buffer): string {
-  const { key, namedKeys, separator, itemsMax, omitsValues, isLocksOnly, pattern, cluster } = listing;
+  const { key, namedKeys, separator, itemsMax, omitsValues, isLocksOnly, pattern, direction, cluster } = listing;
   const encode = (bytes: Buffer) => encodeKey(bytes.toString('latin1'));
   // Encoding the usual separators could make a long list of keys exceed the limit that its first request has met.
   const encodeBriefly = (bytes: Buffer) => encode(bytes).replace(/%(3A|2F|40|2C)/g, decodeURIComponent);
@@ -93,6 +103,7 @@ export function nextPageUrl(listing: ListingRequest, next: Buffer): string {
     itemsMax && `limit=${itemsMax}`,
     omitsValues && 'values=false',
     pattern && `match=${encode(pattern.source)}`,
+    direction === DESCENDING && 'reverse=true',
     cluster && `cluster=${encodeKey(cluster)}`,
   ];
   return `${isLocksOnly ? '/locks' : '/items'}?${parameters.filter(Boolean).join('&')}`;

@@ -71,7 +71,8 @@ const CLUSTER_QUERY: Parameters = {
 
 const RANGE_QUERY: Parameters = {
   prefix: { description: 'The key prefix. By default, all items match.' },
-  from: { description: 'The key to start at, in byte order. The `next` path of a page includes it.' },
+  from: { description: 'The key to start at, in the order of the listing. The `next` path of a page includes it.' },
+  reverse: { description: 'With true, lists the keys in descending byte order.', schema: { type: 'boolean' } },
 };
 const LIMIT: Parameter = {
   description: 'The maximum number of entries in the page. A page may have fewer, and never has over 1000.',
@@ -167,7 +168,8 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
             'Keys that contain this after the prefix are not listed. Each deeper level is in `prefixes` once.',
         },
         key: {
-          description: 'Reads these items, and omits the missing ones. Not with prefix, from, separator or match.',
+          description:
+            'Reads these items, and omits the missing ones. Not with prefix, from, reverse, separator or match.',
           schema: { type: 'array', items: { type: 'string' } },
         },
         match: {

@@ -1,3 +1,4 @@
+import { ASCENDING, DESCENDING } from '../kv/items/direction.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { TRANSACTION_COMMANDS_MAX } from '../kv/operations/command-list.ts';
 import type { Argument, WaitRequest } from '../requests/arguments.ts';
@@ -13,11 +14,12 @@ import type { TextRequest } from './text-request.ts';
 
 /** As in `mg`, k and c may be asked for, but they are always shown. */
 const LISTING_FLAG_LETTERS = 'vfstebkco';
+/** Flags that apply to a range of keys, and so neither to `follow` nor to named keys. */
+const RANGE_FLAGS = ['l', 'r'];
 /** Up to 15 digits, which a number holds exactly. */
 const NUMBER_PATTERN = /^\d{1,15}$/;
 const ALL_KEYS_WILDCARD = '*';
 const EMPTY_KEY = Buffer.alloc(0);
-const NUL_BYTE = Buffer.alloc(1);
 
 /**
  * Reads `<command> <prefix> <flags>*`. The flag `argument` has a value, and so have the I and W of `follow` and the L
@@ -55,7 +57,7 @@ export function readListing(
     else if (letter === numberFlag && NUMBER_PATTERN.test(flag.slice(1))) number = Number(flag.slice(1));
     else if (letter === 'W' && command === Command.follow) turn = parseWait(flag.slice(1));
     else if (letter === 'K' && command === Command.list) names.push(flag.slice(1));
-    else if (flag === 'l' && command === Command.list) shown += letter;
+    else if (RANGE_FLAGS.includes(flag) && command === Command.list) shown += letter;
     else if (flag.length === 1 && LISTING_FLAG_LETTERS.includes(letter)) shown += letter;
     else return request.replyWith(INVALID_FLAG, consumed);
   }
@@ -71,17 +73,21 @@ export function readListing(
   const [firstKey] = namedKeys;
   // `Tokens` drops the fields of a line that has many more.
   const isNamingValid =
-    names.length <= TRANSACTION_COMMANDS_MAX && key.length === 0 && value === null && !shown.includes('l');
+    names.length <= TRANSACTION_COMMANDS_MAX &&
+    key.length === 0 &&
+    value === null &&
+    !RANGE_FLAGS.some((flag) => shown.includes(flag));
   if (firstKey && !(isNamingValid && namedKeys.every(({ length }) => length > 0 && length <= KEY_BYTES_MAX)))
     return request.replyWith(BAD_LINE, consumed);
-  // The smallest key that sorts after `after`.
-  const from = after.length === 0 ? after : Buffer.concat([after, NUL_BYTE]);
+  const direction = shown.includes('r') ? DESCENDING : ASCENDING;
+  const from = after.length === 0 ? direction.firstKeyWith(EMPTY_KEY) : direction.keyAfter(after);
   request.listingFlags = shown;
   const position = argument === 'P' ? value : null;
   return request.complete(command, consumed, {
     kind: 'listing',
     key,
     isExact,
+    direction,
     from,
     position,
     ...(firstKey && { key: firstKey, isExact: true, namedKeys }),

@@ -1,5 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { KeyPattern } from '../base/key-pattern.ts';
+import type { Direction } from '../kv/items/direction.ts';
 import type { Command } from './commands.ts';
 import type { MetaFlags } from './meta-flags.ts';
 
@@ -42,7 +43,8 @@ export interface ListingRequest {
   /** The key prefix or, if `isExact` is set, the key. */
   readonly key: Buffer;
   readonly isExact: boolean;
-  /** The first key to list; empty to start at the beginning. */
+  readonly direction: Direction;
+  /** Keys that come before this one in `direction` are not listed. */
   readonly from: Buffer;
   /** The position of the client's existing mirror; null if it has none. */
   readonly position: string | null;

@@ -78,7 +78,8 @@ const WAIT = [
   ...options<WaitOptions>({ ttlSeconds: SECONDS, signal: SIGNALS, value: [5, 'x'.repeat(1025)] }, { ttlSeconds: 1 }),
 ];
 const AFTER = LISTED.filter((key) => key !== undefined);
-const LIST = options<ListOptions>({ after: AFTER, signal: SIGNALS, limit: [0, -1, 0.5, '5', null] });
+const ITERATE = { after: AFTER, reverse: ['true', 1, null], signal: SIGNALS };
+const LIST = options<ListOptions>({ ...ITERATE, limit: [0, -1, 0.5, '5', null] });
 const FOLLOW = options<FollowOptions>({ signal: [null, 5, {}], exact: ['a', null] });
 const FUNCTIONS = [undefined, null, 5, {}];
 const EVENTS = ['connected', undefined, 5];
@@ -109,8 +110,8 @@ const CALLS: ArgumentsOf<library.RaftkvClient> = {
   touch: { right: ['a', 1, '1', {}], wrong: [KEYS, SECONDS, CONDITIONS, [{ unique: '2' }]] },
   list: { right: ['a', {}], wrong: [PREFIXES, LIST] },
   listJson: { right: ['a', {}], wrong: [PREFIXES, LIST] },
-  entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER, signal: SIGNALS })] },
-  keys: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER, signal: SIGNALS })] },
+  entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>(ITERATE)] },
+  keys: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>(ITERATE)] },
   deleteAll: { right: ['a'], wrong: [LISTED] },
   follow: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },
   followJson: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },

@@ -1,4 +1,5 @@
 /** Lists one level of the tree that a separator makes of the keys. A *folder* is a key prefix that ends in it. */
+import { ASCENDING } from './direction.ts';
 import { type KeySelection, type ListingWriter, writeSelectedItems } from './mirror-cursor.ts';
 import type { Store } from './store.ts';
 
@@ -14,7 +15,7 @@ export function writeItemsAndFolders(
   timeMs: number,
   writer: FolderWriter,
 ): Buffer | null {
-  const { separator } = selection;
+  const { separator, direction = ASCENDING } = selection;
   if (separator === undefined) return writeSelectedItems(store, selection, from, timeMs, writer);
   let folder: Buffer | undefined;
   const untilFolder: ListingWriter = {
@@ -33,13 +34,7 @@ export function writeItemsAndFolders(
     const next = writeSelectedItems(store, selection, start, timeMs, untilFolder);
     if (folder === undefined) return next;
     writer.folder(folder);
-    start = firstKeyAfter(folder);
+    start = direction.keyAfterAllWith(folder);
   }
   return null;
-}
-
-/** Returns the lowest key above all that start with `prefix`, or null if there is none. */
-function firstKeyAfter(prefix: Buffer): Buffer | null {
-  const last = prefix.findLastIndex((byte) => byte !== 0xff);
-  return last === -1 ? null : Buffer.from([...prefix.subarray(0, last), prefix.readUInt8(last) + 1]);
 }

@@ -6,6 +6,7 @@ import {
   type SegmentCursor,
 } from '../records/record-allocator.ts';
 import { DEAD_RECORD_FLAG, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from '../records/segment.ts';
+import type { Direction } from './direction.ts';
 import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 
 /** An ordered index over the store's keys, built on demand for prefix listings and subscriptions. */
@@ -132,13 +133,16 @@ export class KeyOrder {
     this.#buildCursors = [];
   }
 
-  /** Calls `visit` for each record in key order, starting at the key `from`, until it returns false. */
-  forEachFrom(from: Buffer, visit: (segment: Segment, at: number) => boolean): void {
+  /** Calls `visit` for each record in the given order, starting at the key `from`, until it returns false. */
+  forEachFrom(from: Buffer, { sign }: Direction, visit: (segment: Segment, at: number) => boolean): void {
     const key = from.toString('latin1');
-    let index = this.#blockIndexOf(key);
-    for (let slot = this.#findSlot(key, this.#sortedBlock(index)); index < this.#blocks.length; slot = 0) {
-      const { locations, count } = this.#sortedBlock(index++);
-      for (; slot < count; slot++) {
+    const firstIndex = this.#blockIndexOf(key);
+    for (let index = firstIndex; index >= 0 && index < this.#blocks.length; index += sign) {
+      const block = this.#sortedBlock(index);
+      const { locations, count } = block;
+      const edge = sign > 0 ? 0 : count - 1;
+      const firstSlot = index === firstIndex ? this.#findSlot(key, block, sign) : edge;
+      for (let slot = firstSlot; slot >= 0 && slot < count; slot += sign) {
         const location = locations[slot] as RecordLocation;
         if (!visit(this.#allocator.segmentOf(location), offsetOf(location))) return;
       }
@@ -156,15 +160,17 @@ export class KeyOrder {
     return low;
   }
 
-  /** Returns the slot of the first record in a sorted block whose key is not less than `key`. */
-  #findSlot(key: string, { locations, count }: KeyRangeBlock): number {
+  /** Returns the slot of `key` in a sorted block, or else the nearest in that direction, which may be out of range. */
+  #findSlot(key: string, { locations, count }: KeyRangeBlock, sign: Direction['sign']): number {
     let low = 0;
     for (let high = count; low < high; ) {
       const middle = (low + high) >>> 1;
-      if (this.#keyAt(locations[middle] as RecordLocation) < key) low = middle + 1;
+      const found = this.#keyAt(locations[middle] as RecordLocation);
+      if (found === key) return middle;
+      if (found < key) low = middle + 1;
       else high = middle;
     }
-    return low;
+    return sign > 0 ? low : low - 1;
   }
 
   #keyAt(location: RecordLocation): string {

@@ -1,4 +1,5 @@
 import { KEY_BYTES_MAX } from '../operations/batch.ts';
+import { ASCENDING, type Direction } from './direction.ts';
 import type { ChangeOffset } from './recent-changes.ts';
 import type { Store } from './store.ts';
 import type { StoredItem } from './stored-item.ts';
@@ -12,6 +13,8 @@ export interface KeySelection {
   readonly isExact: boolean;
   /** Whether a prefix selects only locks. Not for mirrors. */
   readonly isLocksOnly?: boolean;
+  /** Ascending by default, and always for mirrors. */
+  readonly direction?: Direction;
 }
 
 /** Receives the items of a listing or a mirror. An item replaces any earlier item with the same key. */
@@ -154,8 +157,8 @@ export function ensureKeyOrder(store: Store, selection: KeySelection): boolean {
 }
 
 /**
- * Writes the selected items in key order, starting at the key `from`, until `writer` is full. Returns the key to resume
- * at, or null if there are no more items.
+ * Writes the selected items in their order, starting at the key `from`, until `writer` is full. Returns the key to
+ * resume at, or null if there are no more items.
  */
 export function writeSelectedItems(
   store: Store,
@@ -164,9 +167,10 @@ export function writeSelectedItems(
   timeMs: number,
   writer: ListingWriter,
 ): Buffer | null {
-  const { key, isExact } = selection;
+  const { key, isExact, direction = ASCENDING } = selection;
+  const startsAfter = (other: Buffer): boolean => direction.sign * from.compare(other) > 0;
   if (isExact) {
-    const item = from.compare(key) > 0 ? undefined : store.find(key, 0, key.length);
+    const item = startsAfter(key) ? undefined : store.find(key, 0, key.length);
     if (item !== undefined && item.expiresAtMs > timeMs) writer.item(item);
     return null;
   }
@@ -182,7 +186,8 @@ export function writeSelectedItems(
     else writer.onExpiredItemSkipped();
     return true;
   };
-  store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, visit, selection.isLocksOnly);
+  const first = direction.firstKeyWith(key);
+  store.forEachInKeyOrder(startsAfter(first) ? from : first, visit, selection.isLocksOnly, direction);
   return next;
 }
 
@@ -194,7 +199,7 @@ export interface ScanProgress {
 
 /**
  * Returns the key at which an interrupted scan should resume to give the same result as restarting at `from`. That is
- * `next`, unless a matching item with a lower key has been written in the meantime.
+ * `next`, unless a matching item with an earlier key has been written in the meantime.
  */
 export function findResumeKey(
   store: Store,
@@ -204,9 +209,10 @@ export function findResumeKey(
   { nextKey: next, changeOffset }: ScanProgress,
 ): Buffer {
   if (!store.changes.hasChangesFrom(changeOffset)) return from;
+  const { sign } = selection.direction ?? ASCENDING;
   let first = next;
   store.changes.read(changeOffset, (block, start, end) => {
-    const wasScanned = first.compare(block, start, end) > 0 && from.compare(block, start, end) <= 0;
+    const wasScanned = sign * first.compare(block, start, end) > 0 && sign * from.compare(block, start, end) <= 0;
     if (!wasScanned || !isSelected(selection, block, start, end)) return true;
     const item = store.find(block, start, end);
     if (item !== undefined && item.expiresAtMs > timeMs) first = Buffer.from(block.subarray(start, end));

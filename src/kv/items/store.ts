@@ -15,6 +15,7 @@ import {
   type Segment,
   WordField,
 } from '../records/segment.ts';
+import { ASCENDING, type Direction } from './direction.ts';
 import { KeyOrder } from './key-order.ts';
 import { LockOrder } from './lock-order.ts';
 import type { NewValue } from './new-value.ts';
@@ -325,10 +326,15 @@ export class Store {
    * Calls `visit` for each item in bytewise key order, starting at the key `from`, until it returns false. Call it only
    * right after `buildKeyOrder` has returned true. All calls get the same view, so `visit` must not keep it.
    */
-  forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean, isLocksOnly = false): void {
+  forEachInKeyOrder(
+    from: Buffer,
+    visit: (item: StoredItem) => boolean,
+    isLocksOnly = false,
+    direction: Direction = ASCENDING,
+  ): void {
     const order = isLocksOnly ? this.#lockOrder : this.#keyOrder;
     let view: ItemView | undefined;
-    order?.forEachFrom(from, (segment, at) => {
+    order?.forEachFrom(from, direction, (segment, at) => {
       view ??= new ItemView(segment, at);
       view.segment = segment;
       view.recordOffset = at;
