@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { DESCENDING } from '../../../src/kv/items/direction.ts';
 import {
   ensureKeyOrder,
   findResumeKey,
@@ -219,5 +220,19 @@ describe('a page of a listing', () => {
     expect(place()).toBe('b5');
     store.clear();
     expect(place()).toBe('b2');
+  });
+
+  it('in descending order resumes at the highest item that was inserted into the scanned range', () => {
+    const writer = new StoreWriter();
+    const { store } = writer;
+    store.changes.beginLogEntry(1);
+    const selection = { ...select('b'), direction: DESCENDING };
+    const passed = { nextKey: Buffer.from('b2'), changeOffset: store.changes.end };
+    const place = () => findResumeKey(store, selection, Buffer.from('b8'), 5, passed).toString();
+    // Neither counts: before the start, or not scanned yet.
+    for (const key of ['b9', 'b1']) writer.set(key, '');
+    expect(place()).toBe('b2');
+    for (const key of ['b5', 'b7', 'b6']) writer.set(key, '');
+    expect(place()).toBe('b7');
   });
 });

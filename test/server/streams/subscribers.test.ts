@@ -1,5 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { ASCENDING } from '../../../src/kv/items/direction.ts';
 import { CHANGES_PER_STEP } from '../../../src/kv/items/mirror-cursor.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
 import type { ItemView } from '../../../src/kv/items/stored-item.ts';
@@ -10,7 +11,13 @@ import { FakeReplica } from '../../support/fake-replica.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
-const ALL = { kind: 'listing', key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
+const ALL = {
+  kind: 'listing',
+  key: Buffer.alloc(0),
+  isExact: false,
+  direction: ASCENDING,
+  from: Buffer.alloc(0),
+} as const;
 const FORMATS = { lines: lineFormat('v'), events: serverSentEventsFormat(false) };
 
 function newSubscribers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {
