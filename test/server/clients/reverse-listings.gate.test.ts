@@ -50,7 +50,7 @@ async function serve() {
     const all = keys.map((key) => ({ op, keyBase64: toBase64(key), ...(op === 'set' && { value: '1' }), ...fields }));
     while (all.length > 0) {
       const body = JSON.stringify({ operations: all.splice(0, 1000) });
-      expect(await ask(httpPort, 'POST /transactions', { body })).toMatchObject({ status: 200 });
+      expect((await ask(httpPort, 'POST /transactions', { body })).body).toContain('"results"');
     }
   }
 
@@ -110,8 +110,8 @@ async function serveRandomKeys(random: Random, parts: readonly string[], count: 
     let isListing = true;
     async function keepWriting(): Promise<void> {
       while (hasWriter && isListing) {
-        const some = changing.filter(() => writerRandom.chance(0.1));
-        await node.write(writerRandom.pick(['set', 'delete'] as const), [...some, writerRandom.pick(changing)]);
+        const some = new Set(range(50).map(() => writerRandom.pick(changing)));
+        await node.write(writerRandom.pick(['set', 'delete'] as const), [...some]);
       }
     }
     const stopWriting = () => {
