@@ -17,8 +17,8 @@ const code = `${imports}\n${blocks.join('\n')}`.replaceAll("'raftkv'", JSON.stri
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-recipes-'));
 const file = join(folder, 'recipes.mjs');
-writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, orderKey, charge };`);
-const { connect, runOnce, withSlot, publish, subscribe, orderKey, charge } = await import(file).finally(() =>
+writeFileSync(file, `${code}\nexport { connect, runOnce, withSlot, publish, subscribe, charge };`);
+const { connect, runOnce, withSlot, publish, subscribe, charge } = await import(file).finally(() =>
   rmSync(folder, { recursive: true }),
 );
 
@@ -52,12 +52,6 @@ async function runUntilCrash(statement: string): Promise<void> {
   onTestFinished(() => void child.kill());
   expect(await once(child, 'exit')).toEqual([null, 'SIGKILL']);
 }
-
-it('lists inverted keys newest first', async () => {
-  const store = newClient();
-  for (const number of [1, 9n, 10, 1_800_000_000_000]) await store.setJson(orderKey(number), Number(number));
-  expect([...(await store.listJson('order:', { limit: 3 })).values()]).toEqual([1_800_000_000_000, 10, 9]);
-});
 
 it('takes exactly what is left, as the Lua script does', async () => {
   await newClient().set('seats', '3');

@@ -7,10 +7,10 @@ import { PATIENCE } from '../../server/clients/request-id-store.ts';
 import { blocksOf, evaluate } from './guide-code.ts';
 import { LARGE_ID, type Table, USER_TEXT } from './trial.ts';
 
-const { orderKey, withSlot, publish, subscribe } = await evaluate(
+const { withSlot, publish, subscribe } = await evaluate(
   blocksOf('coming-from-redis', /^\/\*\* ?(@param|$)/m).join('\n'),
   { keyPart, lock, tryLock, sleep, console: { error() {} } },
-  '{ orderKey, withSlot, publish, subscribe }',
+  '{ withSlot, publish, subscribe }',
 );
 
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
@@ -46,24 +46,6 @@ function countingWork(store: RaftkvClient) {
 }
 
 export const COMING_FROM_REDIS: Table = {
-  'docs/guides/coming-from-redis.md orderKey': {
-    repeats: 'It only computes a key, which is the same for the same number.',
-    expires: 'It uses no TTL.',
-    async grows({ store }) {
-      const ids = range(1200).map((i) => LARGE_ID + BigInt(i));
-      await Promise.all(ids.map((id) => store.set(orderKey(id), `"${id}"`)));
-      const latest = await store.listJson('order:', { limit: 20 });
-      expect([...latest.values()]).toEqual(ids.slice(-20).reverse().map(String));
-    },
-    async inputs() {
-      const ascending = [-(2n ** 63n), -1, 0, 9n, 10, 2 ** 53 - 1, LARGE_ID, LARGE_ID + 1n, 2n ** 64n - 1n];
-      const keys = ascending.map((id) => orderKey(id));
-      expect([...new Set(keys)].sort().reverse()).toEqual(keys);
-      expect(orderKey(7)).toBe(orderKey(7n));
-      for (const id of [0.5, Number.NaN, USER_TEXT, undefined]) expect(() => orderKey(id)).toThrow();
-    },
-  },
-
   'docs/guides/coming-from-redis.md withSlot': {
     async repeats({ store, repeat }) {
       // It limits callers, and does not tell them apart.

@@ -49,3 +49,5 @@ export const doubles: { charge: typeof charge; runEveryPeriod: typeof runEveryPe
   runEveryPeriod: async () => {},
   runOnce: (store, options, work) => runOnce(store, { ...options, ttlSeconds: 1 }, work),
 };
+
+export const newestFirst = (store: RaftkvClient) => store.listJson('build:', { reverse: true, limit: 20 });
