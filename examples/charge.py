@@ -3,6 +3,7 @@
 Copy this file beside raftkv.py. docs/guides/counters.md explains the recipe.
 """
 
+from decimal import Decimal
 from hashlib import sha256
 from uuid import UUID
 
@@ -21,7 +22,7 @@ def charge(store, account, amount, *, id, ttl, prefix=''):
     if isinstance(id, bool) or not isinstance(id, (str, int, UUID)) or id == '':
         raise ValueError(f'id must be a non-empty str, an int or a UUID, not {id!r}')
     marker = f'{prefix}charged:' + sha256(f'{account} {id}'.encode()).hexdigest()[:32]
-    add_marker = {'op': 'add', 'key': marker, 'value': str(amount), 'ttl': ttl}
+    add_marker = {'op': 'add', 'key': marker, 'value': str(int(amount)), 'ttl': ttl}
     subtract = {'op': 'sumdown', 'key': prefix + account, 'by': amount, 'min': 0}
     paid = None
     # Repeats only if the marker of an earlier charge expires before it is read.
@@ -34,7 +35,7 @@ def charge(store, account, amount, *, id, ttl, prefix=''):
             if error.reason != 'notStored':
                 raise
         paid = store.get(marker)
-    if int(paid.value) != int(amount):
+    if Decimal(paid.value) != Decimal(amount):
         raise RaftkvError('REQUEST_REFUSED', f'the id {id!r} was used for the amount {paid.value}', 'ID_REUSED')
     # Subtracting 0 creates nothing, and returns a debt as a negative number.
     return int(store.commit([{**subtract, 'by': 0}])[0])

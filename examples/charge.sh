@@ -16,6 +16,7 @@ account=$KEY_PREFIX$1
 # These become lines of a script, in which other text could be read as a command.
 case $account in *[[:space:]\']*) usage 'ACCOUNT must not contain white space or a single quote' ;; esac
 case $2:$4 in :* | *: | *[!0-9:]* | *:*:*) usage 'AMOUNT and TTL must be non-negative integers' ;; esac
+[ -n "$(without_zeros "$4")" ] || usage 'TTL must be at least 1'
 digest=$(printf '%s %s' "$1" "$3" | openssl dgst -sha256 -r) || exit 2
 marker=${KEY_PREFIX}charged:$(printf %.32s "$digest")
 
@@ -32,7 +33,7 @@ case $status:$output in
       1) exec sh "$0" "$@" ;; # the marker has just expired
       *) exit 76 ;;
     esac
-    if [ "$(without_zeros "$paid")" != "$(without_zeros "$2")" ]; then
+    if [ "$(without_zeros "${paid%.0}")" != "$(without_zeros "$2")" ]; then
       echo "charge.sh: nothing was changed: this ID was used for the amount $paid" >&2
       exit 3
     fi

@@ -7,7 +7,16 @@
  * also delay any call, so a call that depends on another is made only after that has returned.
  */
 import { RaftkvError } from '../base/errors.ts';
-import type { CallOptions, Client, Copy, FollowOptions, Item, RaftkvClient } from './api.ts';
+import type {
+  CallOptions,
+  Client,
+  Copy,
+  FollowOptions,
+  Item,
+  RaftkvClient,
+  Transaction,
+  TransactionContext,
+} from './api.ts';
 import { PAGE_ITEMS_MAX } from './listing.ts';
 import type { SendOptions } from './nodes/call.ts';
 import type { Failure } from './nodes/outcomes.ts';
@@ -174,6 +183,19 @@ export function findOutageOf(client: Client): Failure | null {
 /** A wrapper's `get` may drop the options, and then cannot be aborted. */
 export function getWithOptions(client: Pick<RaftkvClient, 'get'>, key: string, options?: CallOptions) {
   return options === undefined ? client.get(key) : client.get(key, options);
+}
+
+/** A wrapper's `getMany` may drop the options too. */
+export function getManyWithOptions(client: Pick<RaftkvClient, 'getMany'>, keys: string[], options?: CallOptions) {
+  return options === undefined ? client.getMany(keys) : client.getMany(keys, options);
+}
+
+/** @throws RaftkvError REQUEST_INVALID if a wrapper has replaced the transaction with one that has fewer methods */
+export function checkWholeTransaction(transaction: Transaction): asserts transaction is TransactionContext {
+  const missing = ['add', 'incr', 'sum'].find((name) => typeof Reflect.get(transaction, name) !== 'function');
+  if (missing === undefined) return;
+  const remedy = 'Have the wrapper pass on the transaction that it gets, or a copy made with { ...transaction }.';
+  throw new RaftkvError('REQUEST_INVALID', `the wrapper's transaction lacks the method ${missing}`, remedy);
 }
 
 /** Returns the `keyPrefix`; empty for a wrapper that forwards only methods. */

@@ -5,9 +5,15 @@
  */
 import { createHash } from 'node:crypto';
 import { previewValue, RaftkvError } from '../base/errors.ts';
-import type { Client, TransactionContext } from '../client/api.ts';
+import type { Client } from '../client/api.ts';
 import { type CallScope, runInScope } from '../client/calls.ts';
-import { clientPrefixOf, internalsOf, type MarkedSum } from '../client/wrappers.ts';
+import {
+  checkWholeTransaction,
+  clientPrefixOf,
+  getManyWithOptions,
+  internalsOf,
+  type MarkedSum,
+} from '../client/wrappers.ts';
 import { parseCounterText } from './counter.ts';
 import { attributeRequestError, idReusedError, type RequestOptions } from './request-ids.ts';
 
@@ -44,7 +50,8 @@ async function commitAndRead(client: Client, sum: MarkedSum, scope: CallScope | 
   const committing = internals?.sumIfUnmarked(sum, scope) ?? sumThroughWrapper(client, sum, scope);
   // The client keeps the order of a key's calls, so both requests share a round trip. A wrapper may not keep it.
   if (internals === undefined) await committing;
-  const reading = client.getMany([sum.key, sum.marker]).then((values) => ({
+  const options = scope?.signal && { signal: scope.signal };
+  const reading = getManyWithOptions(client, [sum.key, sum.marker], options).then((values) => ({
     paid: values.get(sum.marker),
     balance: parseCounterText(sum.key, values.get(sum.key) ?? null).total,
   }));
@@ -67,10 +74,7 @@ function sumThroughWrapper(client: Client, sum: MarkedSum, scope: CallScope | un
   const { marker, value, ttlSeconds, key, by, min } = sum;
   return client.transact(
     async (transaction) => {
-      if (!hasSum(transaction)) {
-        const remedy = 'Have the wrapper pass on the transaction that it gets, or a copy made with { ...transaction }.';
-        throw new RaftkvError('REQUEST_INVALID', "the wrapper's transaction lacks the method sum", remedy);
-      }
+      checkWholeTransaction(transaction);
       if ((await transaction.get(marker)) !== null) return false;
       transaction.set(marker, value, { ttlSeconds });
       transaction.sum(key, by, { min });
@@ -81,11 +85,8 @@ function sumThroughWrapper(client: Client, sum: MarkedSum, scope: CallScope | un
   );
 }
 
-function hasSum(transaction: object): transaction is Pick<TransactionContext, 'sum'> {
-  return typeof Reflect.get(transaction, 'sum') === 'function';
-}
-
-/** A shell script may have stored `030`. */
+/** A shell script may have stored `030`, and a Python program `30.0`. */
 function isSameAmount(stored: string | undefined, amount: bigint): boolean {
-  return stored !== undefined && /^\d+$/.test(stored) && BigInt(stored) === amount;
+  const [, digits] = /^(\d+)(?:\.0+)?$/.exec(stored ?? '') ?? [];
+  return digits !== undefined && BigInt(digits) === amount;
 }

@@ -6,7 +6,7 @@
 import { systemClock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import { lockValueOf } from '../base/lock-id.ts';
-import type { CallOptionsOrIgnored, Client } from '../client/api.ts';
+import type { CallOptionsOrIgnored, Client, TransactionContext } from '../client/api.ts';
 import {
   asRequired,
   asSecret,
@@ -227,19 +227,16 @@ export function counter(client: Client, key: string): Counter {
   return createCounter(client, key);
 }
 
-/** What the `transact` of `Store` passes to its function: a `TransactionContext`, unless `Store` is a wrapper. */
-type TransactionOf<Store extends Client> = Parameters<Parameters<Store['transact']>[0]>[0];
-
 /**
  * Commits `work` once for a scope and id, and returns its result to every repetition. The result is stored as JSON, and
  * the first call gets it in that form too. `work` is the function of a transaction, so it may run more than once, and
  * must have no side effects. If it fails, nothing is stored, and the request can be tried again.
  * @throws what `work` throws; RaftkvError as `transact` does, or REQUEST_REFUSED with the reason `ID_REUSED`
  */
-export async function runOnce<Store extends Client, Result>(
-  client: Store,
+export async function runOnce<Result>(
+  client: Client,
   options: RunOnceOptions,
-  work: (transaction: TransactionOf<Store>) => Result | PromiseLike<Result>,
+  work: (transaction: TransactionContext) => Result | PromiseLike<Result>,
 ): Promise<AsJson<Result>> {
   checkUnused('runOnce', 3, arguments);
   checkTransactingClient(client);
@@ -277,11 +274,11 @@ export async function charge(
  * aborted or the client is closed. Keeps retrying while no node is reachable.
  * @throws what `onError` throws; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
  */
-export async function runEveryPeriod<Store extends Client>(
-  client: Store,
+export async function runEveryPeriod(
+  client: Client,
   name: string | number | bigint,
   options: PeriodOptions,
-  job: (transaction: TransactionOf<Store>, date: Date) => unknown,
+  job: (transaction: TransactionContext, date: Date) => unknown,
 ): Promise<void> {
   checkUnused('runEveryPeriod', 4, arguments);
   checkTransactingClient(client);

@@ -4,13 +4,13 @@
  * stored format (docs/internals/formats.md, Markers and periodic jobs).
  */
 import { inspect } from 'node:util';
-import { pause } from '../base/abort.ts';
+import { pause, unlessAborted } from '../base/abort.ts';
 import { previewValue } from '../base/errors.ts';
-import type { Transaction } from '../client/api.ts';
+import type { Transaction, TransactionContext } from '../client/api.ts';
 import { runInScope } from '../client/calls.ts';
 import { keyPart } from '../client/key-part.ts';
-import { ClientClosed, failureError } from '../client/nodes/outcomes.ts';
-import { clientPrefixOf } from '../client/wrappers.ts';
+import { failureError } from '../client/nodes/outcomes.ts';
+import { checkWholeTransaction, clientPrefixOf } from '../client/wrappers.ts';
 import { runForLeadership } from './election.ts';
 import type { WaitContext } from './lock-waiter.ts';
 
@@ -22,7 +22,7 @@ export interface PeriodOptions {
   /** Stops the job on this server. A run whose commit has not been sent is left to another server. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Called when a run fails, which is then retried. If it throws, `runEveryPeriod` rejects with that error. By default,
+   * Called when a run fails, which is then retried. It is awaited, and if it throws, `runEveryPeriod` rejects with that error. By default,
    * the failure is emitted as a process warning.
    */
   readonly onError?: ((error: unknown) => unknown) | undefined;
@@ -31,7 +31,7 @@ export interface PeriodOptions {
 interface Schedule {
   readonly key: string;
   readonly periodMs: number;
-  readonly job: (transaction: Transaction, date: Date) => unknown;
+  readonly job: (transaction: TransactionContext, date: Date) => unknown;
 }
 
 /** As for any lock, this outlasts a failover with time to spare. */
@@ -57,8 +57,8 @@ export function runPeriodically(
       try {
         nextMs = await runInScope('runEveryPeriod', schedule.key, clientPrefixOf(client), runNext);
       } catch (error) {
-        if (ended.aborted || error instanceof ClientClosed) return;
-        await onError(error);
+        if (ended.aborted) return;
+        await unlessAborted(Promise.resolve(onError(error)), ended);
         nextMs = clock.wallMs() + periodMs;
       }
       await pause(Math.min(Math.max(0, nextMs - clock.wallMs()), WAIT_MS_MAX), ended, clock);
@@ -69,9 +69,9 @@ export function runPeriodically(
 /**
  * Takes one step of the schedule, and returns the time for the next.
  *
- * The stored period applies until a server with another one is elected. That server first makes up the runs that the
- * stored period has missed by then, and counts its own from its election. Counting from the last run instead would
- * make up every minute since midnight after a change from daily to each minute.
+ * After a change of the period, the runs that were missed by the time of the election are made up at the longer of the
+ * two periods. With the new one, a change from daily to each minute would make up every minute since midnight. With the
+ * old one, a job that is tried each second, and returns a day later as a daily job, would run 86,400 times.
  */
 async function runIfDue(
   transaction: Transaction,
@@ -79,16 +79,17 @@ async function runIfDue(
   electedMs: number,
   nowMs: number,
 ): Promise<number> {
+  checkWholeTransaction(transaction);
   const periodKey = `${key}:period`;
   const [completeMs, storedPeriodMs] = await Promise.all([readMs(transaction, key), readMs(transaction, periodKey)]);
-  const currentPeriodMs = storedPeriodMs || periodMs;
+  const currentPeriodMs = Math.max(storedPeriodMs ?? 0, periodMs);
   const dueMs = (Math.floor((completeMs ?? nowMs) / currentPeriodMs) + 1) * currentPeriodMs;
   if (completeMs === null || (currentPeriodMs !== periodMs && dueMs > electedMs)) {
     transaction.set(key, `${Math.max(completeMs ?? nowMs, electedMs)}`);
     transaction.set(periodKey, `${periodMs}`);
     return nowMs;
   }
-  if (!storedPeriodMs) transaction.set(periodKey, `${periodMs}`);
+  if (storedPeriodMs !== currentPeriodMs) transaction.set(periodKey, `${periodMs}`);
   if (dueMs > nowMs) return dueMs;
   await job(transaction, new Date(dueMs));
   transaction.set(key, `${dueMs}`);

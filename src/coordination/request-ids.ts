@@ -16,8 +16,11 @@ export interface RequestOptions extends CallOptions {
 export const REQUEST_OPTION_RULES: OptionRules<RequestOptions> = {
   // Anything else could print the same for every request, as `NaN` and a promise do, or have lost digits.
   id: asRequired({
-    expectation: 'non-empty text, a safe integer or a bigint',
-    accepts: (id) => (typeof id === 'string' && id !== '') || typeof id === 'bigint' || Number.isSafeInteger(id),
+    expectation: 'non-empty, well-formed text, a safe integer or a bigint',
+    accepts: (id) =>
+      typeof id === 'string'
+        ? id !== '' && !/\p{Surrogate}/u.test(id)
+        : typeof id === 'bigint' || Number.isSafeInteger(id),
   }),
   ttlSeconds: asRequired(SECONDS_RULE),
   signal: SIGNAL_RULE,

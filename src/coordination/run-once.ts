@@ -3,11 +3,11 @@
  * value are a stored format (docs/internals/formats.md, Markers and periodic jobs).
  */
 import { createHash } from 'node:crypto';
-import type { Client, Transaction } from '../client/api.ts';
+import type { Client, Transaction, TransactionContext } from '../client/api.ts';
 import { diagnoseAbort, runInScope } from '../client/calls.ts';
 import { parseJson, stringifyJson } from '../client/json.ts';
 import { keyPart } from '../client/key-part.ts';
-import { clientPrefixOf, findOutageOf } from '../client/wrappers.ts';
+import { checkWholeTransaction, clientPrefixOf, findOutageOf } from '../client/wrappers.ts';
 import { attributeRequestError, idReusedError, type RequestOptions } from './request-ids.ts';
 
 export interface RunOnceOptions extends RequestOptions {
@@ -31,7 +31,7 @@ interface Marker<Result> {
 export function commitOnce<Stored>(
   client: Client,
   { scope, id, ttlSeconds, fingerprint, signal }: RunOnceOptions,
-  work: (transaction: Transaction) => unknown,
+  work: (transaction: TransactionContext) => unknown,
 ): Promise<Stored> {
   const key = `done:${keyPart(scope)}:${keyPart(id)}`;
   // In UTF-8, all lone surrogates would look the same.
@@ -39,7 +39,7 @@ export function commitOnce<Stored>(
     fingerprint === undefined ? undefined : createHash('sha256').update(fingerprint, 'utf16le').digest('base64url');
   let workError: unknown;
 
-  const runWork = async (transaction: Transaction) => {
+  const runWork = async (transaction: TransactionContext) => {
     try {
       return await work(transaction);
     } catch (error) {
@@ -47,7 +47,7 @@ export function commitOnce<Stored>(
       throw error;
     }
   };
-  const findOrCreateMarker = async (transaction: Transaction): Promise<Marker<Stored>> => {
+  const findOrCreateMarker = async (transaction: TransactionContext): Promise<Marker<Stored>> => {
     const existing = await transaction.getJson<Marker<Stored>>(key);
     if (existing !== null) return existing;
     const result = await runWork(transaction);
@@ -60,6 +60,7 @@ export function commitOnce<Stored>(
 
   return runInScope('runOnce', key, clientPrefixOf(client), async (call) => {
     const countAndRun = (transaction: Transaction) => {
+      checkWholeTransaction(transaction);
       call?.onAttempt((call.trace.attempts ?? 0) + 1, false);
       return findOrCreateMarker(transaction);
     };

@@ -142,7 +142,7 @@ const functionsFor = (client: library.RaftkvClient): ArgumentsOf<typeof library>
   const clients = [undefined, null, 5, {}, '127.0.0.1'];
   const request = { id: 'a', ttlSeconds: 1 };
   const wrongRequest = {
-    id: [undefined, null, '', {}, ['a'], true, 0.5, 2 ** 53, Number.NaN, Promise.resolve('a')],
+    id: [undefined, null, '', '\ud800', {}, ['a'], true, 0.5, 2 ** 53, Number.NaN, Promise.resolve('a')],
     ttlSeconds: [undefined, ...SECONDS],
     signal: [5, null, {}],
   };

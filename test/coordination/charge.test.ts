@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { type Client, charge, counter, type RaftkvClient, RaftkvError } from '../../src/library/main.ts';
+import { type Client, charge, connect, counter, type RaftkvClient, RaftkvError } from '../../src/library/main.ts';
 import { asReleasedWrapper, newStore } from '../client/support.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { recordCalls } from './support.ts';
 
 const REQUEST = { id: 'order 7', ttlSeconds: 60 };
@@ -59,9 +60,9 @@ describe.each([
     expect(await pay(2n ** 63n - 1n)).toBe(0n);
   });
 
-  it('compares the amounts as integers', async () => {
+  it.each(['030', '30.0'])('takes the stored amount %s for 30', async (stored) => {
     const { store, pay } = await newAccount(70);
-    await store.set(MARKER, '030');
+    await store.set(MARKER, stored);
     expect(await pay(30)).toBe(70n);
   });
 
@@ -140,6 +141,15 @@ it('returns the balance while its client drains', async () => {
   await store.set('account', '100');
   const [balance] = await Promise.all([charge(store, 'account', 30, REQUEST), store.close({ drain: true })]);
   expect(balance).toBe(70n);
+});
+
+it('leaves no request behind that would delay a drain after an abort', async () => {
+  const store = connect({ nodes: [`127.0.0.1:${closedPort()}`], timeoutMs: Infinity });
+  const stop = new AbortController();
+  const charging = charge(store, 'account', 30, { ...REQUEST, signal: stop.signal });
+  stop.abort();
+  await expect(charging).rejects.toMatchObject({ code: 'NOT_DONE', reason: 'ABORTED' });
+  await store.close({ drain: true });
 });
 
 it('has an unknown outcome if only the read of the balance fails', async () => {

@@ -56,11 +56,11 @@ describe('after a change of the period', () => {
     expect(await serveAt(602, EACH_MINUTE)).toEqual([0, 601, 602]);
   });
 
-  it('still makes up the runs that the earlier period has missed', async () => {
+  it('makes up the missed runs at the longer of the two periods', async () => {
     await serveAt(-1, DAILY);
     expect(await serveAt(1500, EACH_MINUTE)).toEqual([0, 1440]);
-    expect(await serveAt(1502, DAILY)).toEqual([0, 1440, 1501, 1502]);
-    expect(await serveAt(2880, DAILY)).toEqual([0, 1440, 1501, 1502, 2880]);
+    expect(await serveAt(1502, EACH_MINUTE)).toEqual([0, 1440, 1501, 1502]);
+    expect(await serveAt(3000, DAILY)).toEqual([0, 1440, 1501, 1502, 2880]);
   });
 
   it('counts the new period from the election, however long the missed runs take', async () => {
@@ -98,6 +98,22 @@ describe('a failed run', () => {
     await serveAt(0, EACH_MILLISECOND, context.store, failOnce());
     const details = { code: 'RAFTKV_JOB_FAILED', detail: expect.stringContaining(failure.message) };
     expect(warn.mock.calls).toEqual([[expect.stringContaining('"report"'), details]]);
+  });
+
+  it("is retried if its error is that of another client's close", async () => {
+    const [other, onError] = [context.newClient(), vi.fn()];
+    await other.close();
+    const job = vi.fn(record).mockImplementationOnce(async () => void (await other.get('a')));
+    expect(await serveAt(0, { ...EACH_MILLISECOND, onError }, context.store, job)).toEqual([0]);
+    expect(onError.mock.calls).toMatchObject([[{ reason: 'CLOSED' }]]);
+  });
+
+  it('does not delay the end of the call with an onError that hangs', async () => {
+    setTime(MIDNIGHT_MS);
+    const stop = new AbortController();
+    const onError = () => new Promise(() => stop.abort());
+    await runEveryPeriod(context.store, 'report', { ...EACH_MILLISECOND, signal: stop.signal, onError }, failOnce());
+    expect(await context.store.get('cron:report:lock')).toBeNull();
   });
 
   it('ends the call if onError throws, and is left to the next server', async () => {

@@ -158,6 +158,13 @@ describe.for(LANGUAGES)('a charge in %s', (language) => {
     await expect(take(24)).rejects.toMatchObject({ reason: 'ID_REUSED' });
   });
 
+  it('recognizes a marker whose amount was a float', async () => {
+    const { store, take } = await openAccount();
+    await take(30);
+    for await (const marker of store.keys('charged:')) await store.set(marker, '30.0');
+    expect(await take(30)).toBe(70n);
+  });
+
   it('takes a UUID and its text for the same id', async () => {
     const { store, take } = await openAccount();
     const id = '0b6e7c1e-52a4-4d0f-9c3b-7f1d2a8e5c44';

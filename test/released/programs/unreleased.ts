@@ -19,7 +19,7 @@ interface Receipt {
 type Tree = { readonly at: Date; readonly children: Tree[] };
 
 export async function checkOut(store: RaftkvClient, options: RunOnceOptions): Promise<AsJson<Receipt>> {
-  const receipt = await runOnce(store, options, async (transaction): Promise<Receipt> => {
+  const receipt = await runOnce<Receipt>(store, options, async (transaction) => {
     transaction.sum('stock', -1, { min: 0 });
     return { number: await transaction.incr('orders'), paidAt: new Date() };
   });
@@ -34,7 +34,7 @@ export const firstChildAt = (tree: AsJson<Tree>): string | undefined => tree.chi
 
 export async function throughWrapper(wrapper: Client, request: RequestOptions, period: PeriodOptions): Promise<bigint> {
   const options = { ...request, scope: 7n, fingerprint: 'tea' };
-  const nothing: undefined = await runOnce(wrapper, options, (transaction) => transaction.set('a', 'b'));
+  const nothing: undefined = await runOnce(wrapper, options, (transaction) => transaction.sum('a', 1));
   await runEveryPeriod(wrapper, 7, period, (transaction, date) => transaction.setJson('a', [date, nothing]));
   return charge(wrapper, 'account', 30n, request);
 }

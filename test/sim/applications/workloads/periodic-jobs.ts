@@ -118,15 +118,18 @@ function checkGap(stage: Stage, servers: readonly Server[], previous: Run | unde
       .map(({ periodMs }) => periodMs);
 
   check(dueMs > sinceMs, 'which is not earlier');
-  check(dueMs % run.periodMs === 0 && possiblePeriodsAt(dueMs).includes(run.periodMs), 'but was never due');
+  check(
+    dueMs % run.periodMs === 0 && possiblePeriodsAt(dueMs).some((periodMs) => dueMs % periodMs === 0),
+    'but was never due',
+  );
   if (previous !== undefined && previous.periodMs !== run.periodMs) stage.count('periodChanges');
   // The schedule starts with the first election, which a fault can delay.
   if (previous === undefined && !stage.isCalmSince(0)) return;
   const firstMs = Math.ceil(((servers[0]?.startMs ?? 0) + DELAY_MS_MAX) / STEP_MS) * STEP_MS;
-  for (let atMs = previous === undefined ? firstMs : sinceMs + STEP_MS; atMs < dueMs; atMs += STEP_MS) {
-    const periods = possiblePeriodsAt(atMs);
+  // Missed runs are made up at the longer period, which may be that of a server that has started since.
+  const periods = possiblePeriodsAt(run.startMs);
+  for (let atMs = previous === undefined ? firstMs : sinceMs + STEP_MS; atMs < dueMs; atMs += STEP_MS)
     check(!periods.every((periodMs) => atMs % periodMs === 0), `but that for ${atMs} is lost`);
-  }
 }
 
 function checkDelay(stage: Stage, servers: readonly Server[], { dueMs, startMs }: Run): void {
