@@ -203,6 +203,8 @@ export const MONEY: Table = {
       await expect(buy(store, { id: '', lines: [line] })).rejects.toThrow(RangeError);
       const unnamed = { id: LARGE_ID, lines: [line, { count: 1 }] };
       await store.transact((each) => expect(placeOrder(each, unnamed)).rejects.toThrow('keyPart'));
+      const unstorable = { id: LARGE_ID, lines: [line], toJSON: () => expect.unreachable() };
+      await store.transact((each) => expect(placeOrder(each, unstorable)).rejects.toThrow('JSON'));
       await expect(buy(store, { id: USER_TEXT, lines: [line, line] })).rejects.toMatchObject({
         ...OUT_OF_BOUNDS,
         key: stock,
