@@ -124,7 +124,11 @@ function batchWith(sequence: number, commands: readonly WriteCommand[]): Buffer 
 }
 
 const CLUSTER_ID = '0123456789abcdef'.repeat(2);
-const initialMembers = createVoterConfiguration([1, 2, 3], [], CLUSTER_ID);
+const initialMembers = createVoterConfiguration(
+  [1, 2, 3],
+  [1, 2, 3].map((id) => ({ id, address: null, directoryId: id, joins: false, replaces: 0 })),
+  CLUSTER_ID,
+);
 
 /** Creates a node with `a` and `b` in a snapshot up to entry 10, followed by a log with `c` and a configuration. */
 async function makeNode(

@@ -1,5 +1,6 @@
 import { formatCountWithNoun } from '../../../base/format.ts';
 import { printable } from '../../../base/printable.ts';
+import { hasPlaceholderMembers } from '../../../replay/backup.ts';
 import { readBackup, staleNote } from '../../history/backup-file.ts';
 import { jsonText, print } from '../../terminal/output.ts';
 
@@ -7,7 +8,8 @@ import { jsonText, print } from '../../terminal/output.ts';
 export async function snapshotInspectCommand(file: string, { json }: { readonly json: boolean }): Promise<void> {
   const { head, configuration, state } = await readBackup(file);
   const { clusterName, writer, index, term, byteLength, chunks, isStale } = head;
-  const { clusterId, voters, learners } = configuration;
+  const { clusterId, learners } = configuration;
+  const voters = hasPlaceholderMembers(configuration) ? [] : configuration.voters;
   const { items, storeBytes, timeMs } = state;
   const records = state.requestRecords.store;
   const facts = {
@@ -44,7 +46,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
       ? [['records', `${formatCountWithNoun(records.items, 'request ID')}, using ${records.bytes} bytes in memory`]]
       : []),
     ['file', `${byteLength} bytes in ${chunks} chunks`],
-    ['voters', voters.join(', ')],
+    ['voters', voters.length === 0 ? 'unknown: a restore takes them from cluster.json' : voters.join(', ')],
     ...(learners.length > 0 ? [['learners', learners.join(', ')]] : []),
   ];
   const text = lines.map(([name = '', value]) => `${name.padEnd(9)} ${value}`).join('\n');

@@ -5,7 +5,8 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { readBackup } from '../../../../src/cli/history/backup-file.ts';
 import { connect } from '../../../../src/client/main.ts';
 import { tryLock } from '../../../../src/coordination/main.ts';
-import { type Cluster, showLogOfFailure, until } from '../../../support/cluster.ts';
+import { type Cluster, showLogOfFailure, startCluster, until } from '../../../support/cluster.ts';
+import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import type { MemcachedClient } from '../../../support/memcached-client.ts';
 import { showErrorsInTerminal } from '../../../support/standard-streams.ts';
 import { passwordOf } from '../../../support/users.ts';
@@ -280,10 +281,24 @@ describe('raftkv snapshot save --at', () => {
       const file = join(cluster.folder, `${value}.snapshot`);
       expect(await cluster.command('snapshot', 'save', '--at', at, file)).toMatchObject({ code: 0 });
       const { state, configuration, head } = await readBackup(file);
-      expect([state.get('at')?.value, configuration.voters, head.clusterName]).toEqual([value, [1, 2, 3], 'test']);
+      expect([state.get('at')?.value, head.clusterName]).toEqual([value, 'test']);
       expect(configuration.clusterId).toMatch(/^[0-9a-f]{32}$/);
       expect(statSync(file).mode & 0o777).toBe(0o600);
     }
+  });
+
+  it('does not invent the voters if the history has no record of them', async () => {
+    // A single node is a voter from the start, so its log has no membership change.
+    const young = await startCluster({ nodes: 1, inProcess: true });
+    onTestFinished(() => young.stop());
+    await young.command('cli', 'set', 'a', '1');
+    const [replayed = '', live = ''] = ['replayed', 'live'].map((name) => join(young.folder, name));
+    await young.command('snapshot', 'save', '--at', 'latest', replayed);
+    await young.command('snapshot', 'save', live);
+    const inspect = async (...args: string[]) => (await runCommandInProcess(['snapshot', 'inspect', ...args])).stdout;
+    expect(await inspect(replayed)).toMatch(/^voters +unknown/m);
+    expect(JSON.parse(await inspect(replayed, '--json'))).toMatchObject({ items: 1, voters: [], learners: [] });
+    expect(await inspect(live)).toMatch(/^voters +1$/m);
   });
 
   it.each([
