@@ -13,6 +13,7 @@ export type CauseCode =
   | 'stopping'
   // What a node without data is waiting for.
   | 'notAdded'
+  | 'overlookedData'
   | 'unknownToPeers'
   | 'bootstrapping'
   | 'awaitingLeader'

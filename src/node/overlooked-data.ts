@@ -1,5 +1,5 @@
 import { isLoopback, mayBeSameHost } from '../base/addresses.ts';
-import { nodesText } from '../base/format.ts';
+import { nodesText, sortedIds } from '../base/format.ts';
 import type { Logger } from '../base/logger.ts';
 import { nonLiteralReadings, wouldCreateLiteralName } from '../base/user-input.ts';
 import { UnsafeConfigError } from '../config/problems.ts';
@@ -23,24 +23,25 @@ export async function requireNoOverlookedData(config: Config): Promise<void> {
 }
 
 /**
- * Returns whether a node may take part in a bootstrap. If not, it must wait to join an existing cluster.
+ * Returns the ids of the nodes whose data a bootstrap would overlook. If there are any, this node must wait to join an
+ * existing cluster.
  *
  * Another node's data does not prove a mistake: this node may have replaced that one, or may share a volume with it,
  * while the cluster runs on other machines. So only a node without peers refuses to start.
  *
  * @throws UnsafeConfigError
  */
-export async function mayBootstrap(config: Config, node: NodeConfig, logger: Logger): Promise<boolean> {
+export async function findOverlookedNodes(config: Config, node: NodeConfig, logger: Logger): Promise<number[]> {
   const localNodes = config.nodes.filter(({ host }) => isSameMachine(host, node.host));
   const others = await findDataOfOtherNodes(config, localNodes);
-  if (others.size === 0) return true;
+  if (others.size === 0) return [];
   const error = otherIdsError(config, others);
   if (config.nodes.length === 1) throw error;
   logger.warn(
     { code: error.code, remedy: `If that cluster is running, there is nothing to do. ${error.remedy}` },
     `this node only joins an existing cluster, because ${error.message}`,
   );
-  return false;
+  return sortedIds([...others.keys()]);
 }
 
 function isSameMachine(first: string, second: string): boolean {
@@ -95,7 +96,7 @@ async function requireIntendedDataDir(config: Config): Promise<void> {
 }
 
 function otherIdsError({ dataDir }: Config, others: ReadonlyMap<number, StoredNode>): UnsafeConfigError {
-  const ids = [...others.keys()].sort((a, b) => a - b);
+  const ids = sortedIds([...others.keys()]);
   return overlookedError(`the data of ${nodesText(ids)} in ${dataDir}`, 'put the old ids back into the configuration');
 }
 

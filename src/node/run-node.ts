@@ -46,7 +46,7 @@ import { lockDataDir, lockGuardedDisk } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
 import { advertiseHttpPort, httpOptionsOf } from './http-options.ts';
 import { describeMemoryShortage, readMemoryBytesMax } from './memory-limit.ts';
-import { mayBootstrap } from './overlooked-data.ts';
+import { findOverlookedNodes } from './overlooked-data.ts';
 import {
   clientConnectionsMax,
   processCpuMs,
@@ -69,8 +69,8 @@ interface NodeAssembly {
   readonly config: Config;
   readonly node: NodeConfig;
   readonly context: NodeContext;
-  /** Whether the node waits for an existing cluster instead of bootstrapping a new one. */
-  readonly isJoining: boolean;
+  /** The nodes whose old data keeps this node from bootstrapping a new cluster. */
+  readonly overlookedNodes: readonly number[];
   /** Gives every port the addresses that `requireProtectedPorts` has checked. */
   readonly lookup: LookupFunction;
   readonly secrets: Secrets;
@@ -117,7 +117,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     config,
     node,
     context,
-    isJoining: context.join || !(await mayBootstrap(config, node, context.logger)),
+    overlookedNodes: context.join ? [] : await findOverlookedNodes(config, node, context.logger),
     lookup,
     secrets,
     denials: new Denials(createRateLimitedLog(systemClock, context.logger)),
@@ -275,7 +275,7 @@ function watchCapacity(assembly: NodeAssembly): () => CapacityProblem[] {
 async function openStorageAndReplica(
   assembly: NodeAssembly,
 ): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
-  const { config, node, isJoining, directory, components, closers } = assembly;
+  const { config, node, overlookedNodes, directory, components, closers } = assembly;
   const { hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
@@ -299,7 +299,8 @@ async function openStorageAndReplica(
     clusterName: config.cluster,
     directory,
     initial: {
-      kind: isJoining ? 'join' : 'bootstrap',
+      kind: assembly.context.join || overlookedNodes.length > 0 ? 'join' : 'bootstrap',
+      overlookedNodes,
       nodes: config.nodes.map(toMemberRecord),
       hasFreshAddresses,
     },

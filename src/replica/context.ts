@@ -109,6 +109,8 @@ export interface InitialCluster {
    * With `join`, this node never bootstraps a cluster and instead waits to be added to the cluster formed by `nodes`.
    */
   readonly kind: 'bootstrap' | 'join';
+  /** The nodes whose data lies beside this node's empty directory, if that is the reason for `join`. */
+  readonly overlookedNodes?: readonly NodeId[];
   readonly nodes: readonly InitialMember[];
   /**
    * Whether the nodes' addresses have never been used by another cluster. If not set, a node with an empty directory

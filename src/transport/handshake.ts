@@ -81,7 +81,7 @@ const REFUSAL_REMEDIES = {
   removed: 'Stop that node, or add it to the cluster again.',
   channel: 'Run the same version of raftkv on both nodes.',
   history:
-    'The two data directories belong to different clusters, for example after a restore. `raftkv log verify` shows the cluster id of each. To choose the right one, see docs/guides/troubleshooting.md, "Cluster id mismatch".',
+    'These are different clusters, as when a node keeps its old data after a restore. To choose the data to keep, see docs/guides/troubleshooting.md, "Cluster id mismatch".',
   cloned:
     'Stop one of the two processes. If it belongs to another cluster, give that cluster a different name. If its machine was cloned, give the clone its own node id and move its copy of the data directory away.',
 };
@@ -264,6 +264,11 @@ export function decodeRefusal(payload: Buffer): Refusal {
   if (code === undefined) throw new RaftkvError('FRAME_INVALID', 'a peer refused the connection with an unknown code');
   // The text is untrusted input that ends up in logs and terminals.
   return { code, text: printable(payload.toString('utf8', 1)) };
+}
+
+/** Words a refusal for a status report, which has no separate field for the remedy. */
+export function describeRefusal({ code, text }: Refusal): string {
+  return `${text}. ${REFUSAL_REMEDIES[code]}`;
 }
 
 /** Converts a refusal into an error for this node's log. */

@@ -11,6 +11,7 @@ import {
   type DialTarget,
   decodeHello,
   decodeRefusal,
+  describeRefusal,
   encodeHello,
   encodeRefusal,
   HANDSHAKE_PAYLOAD_BYTES_MAX,
@@ -293,7 +294,7 @@ export class PeerSocket {
     if (this.#checkCertificate(fromId) !== null) return;
     if (this.#dialTarget === null) this.#peerId = fromId;
     if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId, clusterId);
-    else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, localRefusal.text);
+    else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, describeRefusal(localRefusal));
   }
 
   #handleRefusal(payload: Buffer): void {

@@ -1,6 +1,6 @@
 // The set of current peers, each with its main connection and its snapshot connection.
 
-import { type Refusal, removedRefusal } from './handshake.ts';
+import { describeRefusal, type Refusal, removedRefusal } from './handshake.ts';
 import {
   type ConnectionStats,
   PeerConnection,
@@ -53,7 +53,7 @@ export class Peer {
       onFrame: (frame) => events.onFrame(id, frame),
       onRefused({ code, text }) {
         if (code === 'removed') events.onRemovalNotice(id);
-        else if (code === 'history' || code === 'cloned') events.onForeignPeer(id, text);
+        else if (code === 'history' || code === 'cloned') events.onForeignPeer(id, describeRefusal({ code, text }));
       },
     };
     const bulkOwner: PeerConnectionOwner = {

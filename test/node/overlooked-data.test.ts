@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { silentLogger } from '../../src/base/logger.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import type { Config } from '../../src/config/schema.ts';
-import { mayBootstrap, requireNoOverlookedData } from '../../src/node/overlooked-data.ts';
+import { findOverlookedNodes, requireNoOverlookedData } from '../../src/node/overlooked-data.ts';
 import { createVoterConfiguration } from '../../src/raft/state/configuration.ts';
 import { fileDisk } from '../../src/storage/disk/disk.ts';
 import { type MetaState, openMeta } from '../../src/storage/meta.ts';
@@ -47,10 +47,11 @@ function configOf(ids: readonly number[], hostOf: (id: number) => string, dataDi
 const oneMachine = (ids: readonly number[], dataDir = 'data') => configOf(ids, (id) => `127.0.0.${id}`, dataDir);
 const machines = (ids: readonly number[]) => configOf(ids, (id) => `db-${id}`, 'data');
 
-function check(config: Config, id: number, logger = silentLogger): Promise<boolean> {
+/** Returns whether the node may bootstrap a cluster. */
+async function check(config: Config, id: number, logger = silentLogger): Promise<boolean> {
   const node = config.nodes.find((listed) => listed.id === id);
   if (node === undefined) throw new Error(`no node ${id}`);
-  return mayBootstrap(config, node, logger);
+  return (await findOverlookedNodes(config, node, logger)).length === 0;
 }
 
 describe('a node without data', () => {

@@ -138,7 +138,7 @@ describe('checking a hello', () => {
       expect(refusal).toMatchObject({ code: 'history', text: expect.stringContaining(own) });
       expect(refusal?.text).toContain(other);
       expect(decodeRefusal(encodeRefusal(refusal ?? { code: 'self', text: '' }))).toEqual(refusal);
-      expect(refusalError(refusal ?? { code: 'self', text: '' }, 'peer').remedy).toContain('log verify');
+      expect(refusalError(refusal ?? { code: 'self', text: '' }, 'peer').remedy).toContain('Cluster id mismatch');
     }
   });
 

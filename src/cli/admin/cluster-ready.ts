@@ -1,4 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import type { CauseCode } from '../../base/cause.ts';
+import { hasCode } from '../../server/feed/phase.ts';
 import { findMissingConnections, type Problem } from '../../server/feed/problems.ts';
 import { printError } from '../terminal/output.ts';
 import { isDenied } from './node-failure.ts';
@@ -8,7 +10,6 @@ import { findStatusMistake } from './node-status.ts';
 /** `raftkv status --wait`: waits until the cluster has its full fault tolerance, so that a node can be restarted. */
 
 interface ClusterState {
-  readonly clusterId: string;
   readonly reports: readonly NodeReport[];
   readonly members: readonly number[] | null;
   readonly leader: number;
@@ -16,6 +17,9 @@ interface ClusterState {
   readonly commitIndex: number;
   readonly healthProblems: readonly Problem[];
 }
+
+/** Waiting resolves none of these, and their effects look like progress, such as a node that is about to get its data. */
+const ROOT_CAUSE_CODES: readonly CauseCode[] = ['clusterIdMismatch', 'overlookedData'];
 
 const POLL_INTERVAL_MS = 250;
 /** How often to report what the command is waiting for. An ordinary restart is over before the first report. */
@@ -47,14 +51,15 @@ export async function waitUntilReady<State extends ClusterState>(
 
 /** Not every health problem is an obstacle: a rolling restart is how an operator raises a limit that was reached. */
 function findObstacles(state: ClusterState): string[] {
-  const { reports, members, leader } = state;
+  const { reports, members, leader, healthProblems } = state;
   const ofMembers = reports.filter(({ node }) => members?.includes(node.id) ?? true);
   const replicas = ofMembers.flatMap(({ node, response }) =>
     response?.replica ? [{ id: node.id, ...response.replica }] : [],
   );
   const unqueried = (members ?? []).filter((id) => !reports.some(({ node }) => node.id === id));
   return [
-    // The other nodes' problems usually follow from an unreachable node, so it comes first.
+    ...healthProblems.filter(({ code }) => hasCode(ROOT_CAUSE_CODES, code)).map(({ text }) => text),
+    // The other nodes' problems usually follow from an unreachable node, so it comes before them.
     ...ofMembers.flatMap(({ node, response, failure }) =>
       response ? [] : [`node ${node.id} is unreachable: ${failure.message}`],
     ),
@@ -69,7 +74,6 @@ function findObstacles(state: ClusterState): string[] {
 function findNodeObstacle(response: NonNullable<NodeReport['response']>, state: ClusterState): string {
   const { nodeId: id, ready, reason, replica, certificateExpiryMs } = response;
   if (!ready || replica === null) return `node ${id} is not ready: ${reason}`;
-  if (replica.clusterId !== state.clusterId) return `node ${id} belongs to a different cluster`;
   if (replica.lifecycle !== 'normal') return `node ${id} cannot vote until it has received all data`;
   if (replica.appliedIndex < state.commitIndex)
     return `node ${id} is ${state.commitIndex - replica.appliedIndex} log entries behind`;

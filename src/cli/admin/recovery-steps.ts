@@ -21,6 +21,9 @@ export interface RecoveryAdvice {
   readonly steps: readonly RecoveryStep[];
 }
 
+const LOST_MACHINES_ADVICE =
+  'If machines are gone for good, see docs/guides/backup-and-restore.md#recover-from-lost-machines';
+
 /** Returns null unless voters have lost data and no majority is intact. */
 export function findRecoveryAdvice(config: Config, state: ClusterState): RecoveryAdvice | null {
   const { clusterId, reports, voters, leader } = state;
@@ -43,5 +46,17 @@ export function describeRecoveryAdvice({ nodes, steps }: RecoveryAdvice, width: 
     fitLine(`${i + 1}. ${text}`, width, 3),
     ...commands.map((command) => `     ${command}`),
   ]);
-  return `\n${capitalize(nodesText(nodes))} lost data, and only a leader can repair that.\n${lines.join('\n')}\n`;
+  return `\n${capitalize(nodesText(nodes))} lost data, and only a leader can repair that.\n${lines.join('\n')}\n${fitLine(LOST_MACHINES_ADVICE, width)}\n`;
+}
+
+/** Says what to do about a cluster that has no leader, but is not known to have lost data. Empty if it has a leader. */
+export function describeNextStep({ clusterId, reports, voters, leader }: ClusterState, width: number): string {
+  if (leader !== 0) return '';
+  const down = voters.filter((id) => !reports.some(({ node, response }) => node.id === id && response !== null));
+  const up = filterByClusterId(reports, clusterId).filter(({ node, response }) => response && voters.includes(node.id));
+  const step =
+    down.length > 0 && up.length * 2 <= voters.length
+      ? `start ${nodesText(down)}, or make ${down.length === 1 ? 'it' : 'them'} reachable. The cluster resumes by itself once a majority is up with its data.`
+      : 'fix the health problems above. An election needs no action: `raftkv status --wait 30` waits for it.';
+  return `\n${fitLine(`Next step: ${step}`, width)}\n${fitLine(LOST_MACHINES_ADVICE, width)}\n`;
 }

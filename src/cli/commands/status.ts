@@ -30,7 +30,12 @@ import {
   type NodeReport,
   requireStatusAccess,
 } from '../admin/node-status.ts';
-import { describeRecoveryAdvice, findRecoveryAdvice, type RecoveryAdvice } from '../admin/recovery-steps.ts';
+import {
+  describeNextStep,
+  describeRecoveryAdvice,
+  findRecoveryAdvice,
+  type RecoveryAdvice,
+} from '../admin/recovery-steps.ts';
 import { describeRequestIds } from '../admin/request-ids.ts';
 import { describeLead, measureSkew } from '../history/clocks.ts';
 import { widthOf } from '../terminal/capabilities.ts';
@@ -183,11 +188,17 @@ function healthProblemsOf(overview: ClusterFacts, newest: ReplicaStatus | null, 
   const nowMs = Date.now();
   const { aheadMs } = measureSkew(filterByClusterId(reports, clusterId), nowMs);
   const skew = `${describeLead(aheadMs)}; see docs/guides/troubleshooting.md, "A clock is wrong"`;
+  const foreign = findForeignNodes(overview);
+  const reported = findHealthProblems(nodes, { hasLeader: leader !== 0, commitIndex, storeUsageRatio, nowMs });
+  // A node of another cluster receives no data, although the leader lists it as joining.
+  const isChangeBlocked = foreign.some(({ id }) => newest?.learners.includes(id));
   return distinctCauses([
-    ...findHealthProblems(nodes, { hasLeader: leader !== 0, commitIndex, storeUsageRatio, nowMs }),
+    ...foreign.map((node) => problemOf('clusterIdMismatch', describeForeignNode(node, overview))),
+    // Each of its peers reports the same mismatch, without knowing which side has a leader.
+    ...reported.filter(({ code }) => foreign.length === 0 || code !== 'clusterIdMismatch'),
     ...nodes.flatMap(({ report }) => (report === null ? [] : warningsOf(report))),
     ...findConfigProblems(overview, config),
-    ...(newest?.memberChange
+    ...(newest?.memberChange && !isChangeBlocked
       ? [problemOf('memberChange', `membership change in progress: ${newest.memberChange}`)]
       : []),
     ...(aheadMs > 0 ? [problemOf('clockSkew', skew)] : []),
@@ -208,17 +219,35 @@ function foreignClusterId(response: StatusBody | null, clusterId: string): strin
   return own === clusterId ? '' : own;
 }
 
+interface ForeignNode {
+  readonly id: number;
+  readonly clusterId: string;
+}
+
+/** Returns the members whose data belongs to another cluster. */
+function findForeignNodes(overview: ClusterFacts): ForeignNode[] {
+  return overview.reports
+    .map(({ node, response }) => ({ id: node.id, clusterId: foreignClusterId(response, overview.clusterId) }))
+    .filter(({ id, clusterId }) => clusterId !== '' && membershipOf(id, overview) !== 'outside');
+}
+
+/** Only a leader can rebuild an emptied node. Even then, the node's data may be the data that the operator wants. */
+function describeForeignNode({ id, clusterId }: ForeignNode, { leader }: ClusterFacts): string {
+  const cause = `node ${id} belongs to a different cluster (cluster id ${clusterId}) and is not participating`;
+  const guide = 'see docs/guides/troubleshooting.md, "Cluster id mismatch"';
+  if (leader === 0) return `${cause}; ${guide}`;
+  return (
+    `${cause}. To give it the data of node ${leader}, stop node ${id}, move its data directory away, and start it. ` +
+    `Keep that directory, which may have writes that node ${leader} lacks; ${guide}`
+  );
+}
+
 /** Compares the operator's cluster.json with the cluster. */
 function findConfigProblems(overview: ClusterFacts, config: Config): Problem[] {
-  const { clusterId, reports, unlisted } = overview;
+  const { reports, unlisted } = overview;
   const problems = reports.flatMap(({ node: { id, host }, response }) => {
     if (membershipOf(id, overview) === 'outside')
       return problemOf('notAdded', `node ${id} is in cluster.json, but not a member`);
-    const foreign = foreignClusterId(response, clusterId);
-    if (foreign !== '') {
-      const text = `node ${id} belongs to a different cluster (cluster id ${foreign}) and is not participating; see docs/guides/troubleshooting.md, "Cluster id mismatch"`;
-      return problemOf('clusterIdMismatch', text);
-    }
     // A different host means the node responded at its membership address after the configured one failed.
     if (response === null || (findNode(config, id)?.host ?? host) === host) return [];
     return problemOf('addressMismatch', `node ${id} is at ${host}, but cluster.json lists a different host`);
@@ -320,7 +349,7 @@ function describeAsTable(overview: ClusterOverview, recovery: RecoveryAdvice | n
   ];
   // A pipe has no width, so scripts always get one row per node.
   const width = widthOf(process.stdout);
-  const advice = recovery === null ? '' : describeRecoveryAdvice(recovery, width);
+  const advice = recovery === null ? describeNextStep(overview, width) : describeRecoveryAdvice(recovery, width);
   return `${fitTable([TABLE_HEADER, ...rows], width)}\n\n${lines.map((line) => fitLine(line, width)).join('\n')}\n${advice}`;
 }
 

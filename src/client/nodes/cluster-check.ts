@@ -14,6 +14,10 @@ import type { ClusterIdentity } from './greeting.ts';
 /** How long the check may delay the first call. A node that is down may never respond. */
 const FIRST_CHECK_TIMEOUT_MS = 100;
 
+const SAME_NAME_REMEDY =
+  'Both have the same name, so a node may have kept its old data after a restore. Run `raftkv status`, which names ' +
+  'that node and the next step. If the clusters are meant to be separate, list the nodes of only one.';
+
 interface CheckEvents {
   /** The configured nodes span several clusters. May be called when the client is already using one of them. */
   onMismatch(error: RaftkvError): void;
@@ -110,7 +114,7 @@ export class ClusterCheck {
         if (wrongName !== null) return this.#events.onForeign(`${other.label}: ${wrongName}`);
         if (id === '' || id === candidate.cluster.id) return;
         if (id === this.#known.id) this.#rejectRestore(candidate, `${other.label} still has ${id}`, true);
-        else if (other.standing === 'configured') this.#failWithMismatch(candidate, other, id);
+        else if (other.standing === 'configured') this.#failWithMismatch(candidate, other, { name, id });
       },
       onClosed: ({ cause, message }) => {
         if (!this.#connections.delete(connection)) return;
@@ -144,15 +148,16 @@ export class ClusterCheck {
     }
   }
 
-  #failWithMismatch({ node, cluster }: Candidate, other: Endpoint, otherId: string): void {
-    const reason = `the nodes of the client belong to different clusters: ${node.label} to ${cluster.id}, ${other.label} to ${otherId}`;
+  #failWithMismatch({ node, cluster }: Candidate, other: Endpoint, otherCluster: ClusterIdentity): void {
+    const reason = `the nodes of the client belong to different clusters: ${node.label} to ${cluster.id}, ${other.label} to ${otherCluster.id}`;
     const waiting = this.#endWait();
     this.#closeConnections();
     // Two foreign nodes that disagree are no reason to stop using the known cluster.
     const isForeign = this.#isAnotherId(cluster.id);
     if (!isForeign) {
       this.#isListChecked = false;
-      this.#events.onMismatch(new RaftkvError('CONFIG_INVALID', reason, 'List the nodes of one cluster.'));
+      const remedy = otherCluster.name === cluster.name ? SAME_NAME_REMEDY : 'List the nodes of one cluster.';
+      this.#events.onMismatch(new RaftkvError('CONFIG_INVALID', reason, remedy));
     }
     for (const each of waiting) each.reject(reason, isForeign);
   }

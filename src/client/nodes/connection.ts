@@ -444,7 +444,8 @@ export class Connection<Request> {
       return;
     }
     const [, id = ''] = match;
-    if (requiredClusterId && id !== requiredClusterId) this.fail('the node belongs to another cluster');
+    if (requiredClusterId && id !== requiredClusterId)
+      this.fail(id === '' ? 'the node has not joined a cluster yet' : 'the node belongs to another cluster');
     else this.#becomeReady({ name: this.#clusterNotice.name, id });
   }
 

@@ -25,6 +25,8 @@ export interface ClusterNotice extends ClusterIdentity {
   /** Orders the notices of one cluster id. */
   readonly index: number;
   readonly members: readonly NodeAddress[];
+  /** Whether old data beside the node's directory keeps it from bootstrapping a cluster. */
+  readonly isBesideOldData: boolean;
 }
 
 export function isClusterNotice(line: string): boolean {
@@ -36,7 +38,8 @@ export function parseClusterNotice(line: string): ClusterNotice {
   const words = line.split(' ');
   const field = (name: string) => words.find((word) => word.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
   const members = field('members').split(',').flatMap(parseMember);
-  return { name: field('name'), id: field('id'), index: Number(field('index')) || 0, members };
+  const isBesideOldData = field('waiting') === 'overlookedData';
+  return { name: field('name'), id: field('id'), index: Number(field('index')) || 0, members, isBesideOldData };
 }
 
 function parseMember(text: string): NodeAddress[] {

@@ -21,7 +21,7 @@ import {
   type ConnectionEvents,
 } from './connection.ts';
 import { type Endpoint, Endpoints } from './endpoints.ts';
-import type { ClusterIdentity } from './greeting.ts';
+import type { ClusterIdentity, ClusterNotice } from './greeting.ts';
 import { HealthCheck } from './health-check.ts';
 import { LoginCheck } from './login-check.ts';
 import { connectionError, type Failure, unreachableError } from './outcomes.ts';
@@ -62,6 +62,8 @@ interface NodeState {
   silentConnectionCount: number;
 }
 
+const OLD_DATA_REMEDY = 'Run `raftkv status`, which shows how to use that data or to start empty.';
+
 /** A pool needs no `close`: it has no timers or sockets once its listeners are removed and its connections closed. */
 export class NodePool {
   readonly settings: ClientSettings;
@@ -81,6 +83,8 @@ export class NodePool {
   readonly #hasConnectListener: () => boolean;
   /** Whether a connection has failed since the last `connect` event. */
   #owesConnect = false;
+  /** A node that waits because of old data, unless a node has since reported that it is in a cluster. */
+  #nodeBesideOldData: Endpoint | null = null;
 
   constructor(given: ClientSettings, hasConnectListener = () => false) {
     const settings = { ...given, tlsPacing: new TlsPacing(given.clock) };
@@ -144,12 +148,17 @@ export class NodePool {
     });
     if (last?.reason !== undefined)
       return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
+    const reason = isReachable ? 'NO_QUORUM' : 'UNREACHABLE';
+    if (this.#nodeBesideOldData !== null) {
+      const cause = `${this.#nodeBesideOldData.label} waits, because a new, empty cluster would overlook old data in its dataDir`;
+      return { message: `${cause} (${nodes.join('; ')})`, reason, remedy: OLD_DATA_REMEDY };
+    }
     const unreachable = all.some((node) => this.#stateOf(node).problem === undefined)
       ? 'no node is reachable so far'
       : 'no node is reachable';
     const summary = isReachable ? 'the cluster may have lost its majority' : unreachable;
     const remedy = !isReachable && all.some((node) => this.#stateOf(node).hasTlsMistake) ? TLS_REMEDY : undefined;
-    return { message: `${summary} (${nodes.join('; ')})`, reason: isReachable ? 'NO_QUORUM' : 'UNREACHABLE', remedy };
+    return { message: `${summary} (${nodes.join('; ')})`, reason, remedy };
   }
 
   /**
@@ -254,6 +263,7 @@ export class NodePool {
         if (info.cause !== 'closed-by-client') {
           this.#stateOf(node).problem = info.message;
           this.#stateOf(node).hasTlsMistake = info.cause === 'tls-refused';
+          this.#recordOldData(node, connection.clusterNotice);
         }
         // An idle client emits no error, so only its standby notices an outage.
         this.#owesConnect ||= info.cause === 'failed' && connection.clusterNotice === null;
@@ -273,6 +283,7 @@ export class NodePool {
     cluster: ClusterIdentity,
     onAccepted: () => void,
   ): void {
+    this.#recordOldData(node, connection.clusterNotice);
     this.#clusterCheck.verify({
       node,
       cluster,
@@ -287,6 +298,11 @@ export class NodePool {
         if (isForeign) this.#reportForeign(`${node.label}: ${reason}`);
       },
     });
+  }
+
+  #recordOldData(node: Endpoint, notice: ClusterNotice | null): void {
+    if (notice?.isBesideOldData) this.#nodeBesideOldData = node;
+    else if (notice?.id || node === this.#nodeBesideOldData) this.#nodeBesideOldData = null;
   }
 
   /** An application may make no calls until `connect`, so the standby has to reconnect for it. */

@@ -169,7 +169,8 @@ export class Bootstrap {
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
       if (lifecycle !== 'uninitialized' || isDeepStrictEqual(nodes, own)) continue;
-      if (nodes.length === 0) return `node ${peer} was started with --join: it is waiting to join an existing cluster`;
+      if (nodes.length === 0)
+        return `node ${peer} only joins an existing cluster: it was started with --join, or has found old data in its dataDir`;
       return `the configuration files differ: node ${peer} knows of ${nodesText(nodes)}, this node of ${nodesText(own)}`;
     }
     return '';
@@ -194,8 +195,7 @@ export class Bootstrap {
     const { id: self, eligibility } = this.#core;
     const { clusterIds, lifecycles } = this.#connectedPeers;
     if (eligibility.lifecycle !== 'uninitialized') return NO_CAUSE;
-    if (this.#initialMembers === null)
-      return causeOf('notAdded', `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`);
+    if (this.#initialMembers === null) return this.#joiningCause;
     const missing = this.#initialMembers
       .filter(({ id }) => id !== self && !clusterIds.has(id))
       .map(({ id }) => ({ id, ...this.#context.transport.problemOf(id) }));
@@ -218,9 +218,29 @@ export class Bootstrap {
     return causeOf(code, `a new cluster is bootstrapped once all its initial members are connected${absent}`);
   }
 
+  /** `member add` needs a running cluster. Beside old data, there may be none, unless a peer gives evidence of one. */
+  get #joiningCause(): Cause {
+    const { initial, transport } = this.#context;
+    const self = this.#core.id;
+    const { nodes, overlookedNodes = [] } = initial;
+    const isRefused = () => nodes.some(({ id }) => id !== self && isRefusedAsUnknown(transport.problemOf(id)));
+    if (overlookedNodes.length > 0 && !this.#isClusterKnownToExist() && !isRefused())
+      return causeOf('overlookedData', describeOverlookedData(overlookedNodes));
+    return causeOf('notAdded', `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`);
+  }
+
   #isInCluster(): boolean {
     return this.#core.eligibility.lifecycle === 'normal' && !this.#peers.isIsolated;
   }
+}
+
+/** Omits the path, because `/readyz` is open to everyone. */
+function describeOverlookedData(ids: readonly NodeId[]): string {
+  return (
+    `a new, empty cluster would overlook the data of ${nodesText(ids)} in dataDir. If that cluster runs on other ` +
+    'machines, start or reconnect them. Otherwise, put the old ids back into the configuration, or move that data ' +
+    'elsewhere to start empty, and restart the nodes. See docs/guides/troubleshooting.md, "Nodes wait beside old data"'
+  );
 }
 
 function describeUnlisted(ids: readonly NodeId[]): string {

@@ -73,8 +73,12 @@ export class ClusterNotices {
     const { cluster = '', replica, members } = this.#sources;
     const { index = 0, addresses = [] } = members?.() ?? {};
     const identity = `name=${cluster} id=${clusterTagOf(replica)}`;
-    const { level } = replica.status();
-    const line = Buffer.from(`CLUSTER ${identity} index=${index} members=${addresses.join(',')} level=${level}\r\n`);
+    const { level, healthProblemCode } = replica.status();
+    // Other causes come and go, and each change would notify every client.
+    const waiting = healthProblemCode === 'overlookedData' ? ` waiting=${healthProblemCode}` : '';
+    const line = Buffer.from(
+      `CLUSTER ${identity} index=${index} members=${addresses.join(',')} level=${level}${waiting}\r\n`,
+    );
     if (line.equals(this.#current)) return;
     this.#current = line;
     this.#notify([...this.#listeners]);

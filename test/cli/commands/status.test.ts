@@ -130,6 +130,25 @@ describe('raftkv status', () => {
     },
   );
 
+  it.each<[what: string, bodies: (string | null)[], step: string]>([
+    ['two nodes are down', [null, null, leaderless(3, 'normal', 3)], 'Next step: start nodes 1 and 2,'],
+    ['all nodes are down', [null, null, null], 'Next step: start nodes 1, 2 and 3,'],
+    ['a majority is up', [null, leaderless(2, 'normal', 3), leaderless(3, 'normal', 3)], 'Next step: fix the health'],
+    ['data was lost', [1, 2, 3].map((id) => leaderless(id, 'recovering')), '1. Bring the nodes back'],
+  ])('names a next step without a leader, and the guide for lost machines: %s', async (_what, bodies, step) => {
+    const { output } = await status(bodies);
+    expect(output).toContain(step);
+    expect(output).toContain('docs/guides/backup-and-restore.md#recover-from-lost-machines\n');
+  });
+
+  it('does not advise emptying a node of another cluster while no leader could rebuild it', async () => {
+    const foreign = replicaAnswer(3, { leader: 0, clusterId: 'f'.repeat(32) });
+    const { output } = await status([leaderless(1, 'normal', 3), null, foreign]);
+    expect(output).toContain('node 3 belongs to a different cluster');
+    expect(output).not.toContain('move its data directory');
+    expect(output).toContain('Next step: start node 2,');
+  });
+
   it('shows every node, and succeeds if a majority agrees on a leader', async () => {
     const { code, output } = await status([answer(1, 3, 2), answer(2, 3, 2), null]);
     expect(code).toBe(0);

@@ -431,7 +431,7 @@ describe('a node', () => {
         expect(persisted).toEqual([]);
         expect(health.problem.text).toMatch(
           nodes.length === 0
-            ? /^node 4 was started with --join: it is waiting to join an existing cluster\. .*start without --join\.$/
+            ? /^node 4 only joins an existing cluster: it was started with --join, or has found old data in its dataDir\. .*start without --join\.$/
             : /^the configuration files differ: node 4 knows of nodes?.*, this node of nodes 2, 3 and 4\. Use the same/,
         );
         linkAll(4);
