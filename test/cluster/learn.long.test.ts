@@ -1,6 +1,6 @@
 import { pathToFileURL } from 'node:url';
 import type { Page, ViewportSize } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { packageFile } from '../../src/base/package.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
@@ -151,6 +151,25 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await page.getByText('Copied a link').waitFor();
     await tab.open(await page.evaluate<string>('navigator.clipboard.readText()'));
     expect(await page.locator('#violations').innerText()).toBe(violation);
+  });
+
+  it("copy a link to the moment that a step's animation has reached", async () => {
+    const animated = await tab.browser.newPage({ permissions: ['clipboard-read', 'clipboard-write'] });
+    onTestFinished(() => animated.close());
+    await animated.clock.install({ time: 0 });
+    await animated.goto(`${pathToFileURL(packageFile('dist/learn.html'))}#commit-v2.1`);
+    await animated.clock.pauseAt(3_600_000);
+    const messages = (of: Page) => of.locator('#board .message').allTextContents();
+    const atStart = await messages(animated);
+    await animated.locator('#next').dispatchEvent('click');
+    await animated.clock.runFor(100);
+    await animated.getByRole('button', { name: 'Copy link' }).dispatchEvent('click');
+    await animated.getByText('Copied a link').waitFor();
+    const link = await animated.evaluate<string>('navigator.clipboard.readText()');
+    expect(await messages(animated)).not.toEqual(atStart);
+    await tab.open(link);
+    expect(await messages(page)).toEqual(await messages(animated));
+    expect(link).toBe(animated.url());
   });
 
   it('show a value in any script as it was typed', async () => {

@@ -1,5 +1,5 @@
 import { lessons, sceneStartIndex } from './lessons.ts';
-import { completedSceneCount, type LessonPosition, lessonStart, nextScene } from './position.ts';
+import { completedSceneCount, enterFreePlay, type LessonPosition, lessonStart, nextScene } from './position.ts';
 
 /**
  * Encodes a position as a URL hash, so that a link reproduces the same question and cluster: the lesson, the scene, the
@@ -19,11 +19,16 @@ export interface ParsedLink {
 export function toUrlHash(position: LessonPosition): string {
   const idOf = (number: number): string | undefined => lessons[number - 1]?.id;
   // A link counts the scenes of the unmodified lesson, several of which may form one step of its experiment.
-  const scene = `${completedSceneCount({ ...position, deletedLesson: 0 })}${position.isAtQuestion ? '' : ANSWER_SUFFIX}`;
+  const unmodified = { ...position, deletedLesson: 0 };
+  const scene = `${completedSceneCount(unmodified)}${position.isAtQuestion ? '' : ANSWER_SUFFIX}`;
   const where = [idOf(position.lesson) ?? LIVE_ID, scene, idOf(position.deletedLesson) ?? 0]
     .join('.')
     .replace(/(\.0)+$/, '');
-  const commands = position.userCommands?.map(encodeURIComponent).join(';');
+  // Only free play can start in the middle of a scene, with the part that has been played as its commands.
+  const { userCommands: sinceSceneStart } = enterFreePlay(unmodified);
+  const commands = (sinceSceneStart?.length ? sinceSceneStart : position.userCommands)
+    ?.map(encodeURIComponent)
+    .join(';');
   // The live cluster is always in free play.
   return commands === undefined || (commands === '' && position.lesson === 0) ? `#${where}` : `#${where};${commands}`;
 }

@@ -60,6 +60,19 @@ describe('the lessons', () => {
     expect(player.stepBack(at(`#${id}`))).toEqual(first);
   });
 
+  it.each(lessons)('link to the same cluster in the middle of a scene: $id', ({ id }) => {
+    const start = at(`#${id}`);
+    for (const question of [start, player.withLineDeleted(start)]) {
+      for (let played = question.commandsPlayed; played < player.nextSceneEndIndex(question); played++) {
+        const before = { ...question, commandsPlayed: played };
+        const position = { ...before, msPlayed: player.nextCommandOf(before)?.startsWith('run ') ? 1 : 0 };
+        const linked = at(player.toUrlHash(position));
+        expect(player.commandsOf(linked)).toEqual(player.commandsOf(position));
+        expect(linked.deletedLesson).toBe(position.deletedLesson);
+      }
+    }
+  });
+
   it.each(['', '#', '#live'])('open the live cluster for the URL hash "%s"', (hash) => {
     expect(player.parseUrlHash(hash)).toEqual({ position: player.lessonStart(0), problem: null });
   });
