@@ -9,6 +9,9 @@ export type MissingPeer = ConnectionProblem & { readonly id: number };
 /** Whether the peer refuses this node because it does not know it as a member. */
 export const isRefusedAsUnknown = ({ refusal }: ConnectionProblem): boolean => refusal === 'unknownPeer';
 
+/** Whether the peer refuses this node because their data directories have different cluster ids. */
+export const isRefusedAsForeign = ({ refusal }: ConnectionProblem): boolean => refusal === 'history';
+
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function describeMissingPeers(peers: readonly MissingPeer[]): string {
   const ids = peers.map(({ id }) => id);

@@ -152,6 +152,11 @@ it('names the survivor that a restore has left in the old cluster, and serves on
     );
     expect(text).not.toContain('receives all data');
   }
+  const top = await until('top to name the survivor', async () => {
+    const result = await cluster.command('top', '--once');
+    return result.stdout.includes('node 3 belongs to a different cluster') ? result.stdout : undefined;
+  });
+  expect(top).not.toContain('receives all data');
   expect(await untilReason(cluster, 3, 'clusterIdMismatch')).toContain('keeps its old data after a restore');
   const error = await until('the client to compare the cluster ids', async () => {
     const store = connect({ nodes: cluster.addresses });

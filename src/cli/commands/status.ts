@@ -10,12 +10,14 @@ import type { Resource } from '../../server/feed/capacity.ts';
 import { describeNode, type Membership, membershipIn, reportedRoleOf } from '../../server/feed/phase.ts';
 import {
   type CheckedNode,
+  type ForeignNode,
   findHealthProblems,
   type HealthReport,
   type Problem,
   problemOf,
   reasonOf,
   warningsOf,
+  withForeignNodes,
   wordCause,
 } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
@@ -193,9 +195,7 @@ function healthProblemsOf(overview: ClusterFacts, newest: ReplicaStatus | null, 
   // A node of another cluster receives no data, although the leader lists it as joining.
   const isChangeBlocked = foreign.some(({ id }) => newest?.learners.includes(id));
   return distinctCauses([
-    ...foreign.map((node) => problemOf('clusterIdMismatch', describeForeignNode(node, overview))),
-    // Each of its peers reports the same mismatch, without knowing which side has a leader.
-    ...reported.filter(({ code }) => foreign.length === 0 || code !== 'clusterIdMismatch'),
+    ...withForeignNodes(reported, foreign, leader),
     ...nodes.flatMap(({ report }) => (report === null ? [] : warningsOf(report))),
     ...findConfigProblems(overview, config),
     ...(newest?.memberChange && !isChangeBlocked
@@ -219,27 +219,11 @@ function foreignClusterId(response: StatusBody | null, clusterId: string): strin
   return own === clusterId ? '' : own;
 }
 
-interface ForeignNode {
-  readonly id: number;
-  readonly clusterId: string;
-}
-
 /** Returns the members whose data belongs to another cluster. */
 function findForeignNodes(overview: ClusterFacts): ForeignNode[] {
   return overview.reports
     .map(({ node, response }) => ({ id: node.id, clusterId: foreignClusterId(response, overview.clusterId) }))
     .filter(({ id, clusterId }) => clusterId !== '' && membershipOf(id, overview) !== 'outside');
-}
-
-/** Only a leader can rebuild an emptied node. Even then, the node's data may be the data that the operator wants. */
-function describeForeignNode({ id, clusterId }: ForeignNode, { leader }: ClusterFacts): string {
-  const cause = `node ${id} belongs to a different cluster (cluster id ${clusterId}) and is not participating`;
-  const guide = 'see docs/guides/troubleshooting.md, "Cluster id mismatch"';
-  if (leader === 0) return `${cause}; ${guide}`;
-  return (
-    `${cause}. To give it the data of node ${leader}, stop node ${id}, move its data directory away, and start it. ` +
-    `Keep that directory, which may have writes that node ${leader} lacks; ${guide}`
-  );
 }
 
 /** Compares the operator's cluster.json with the cluster. */

@@ -85,6 +85,36 @@ export const reasonOf = ({ reason, reasonCode = '' }: HealthReport): Problem => 
 export const warningsOf = ({ warnings = [], warningCodes = [] }: HealthReport): Problem[] =>
   warnings.map((text, i) => ({ code: warningCodes[i] ?? '', text }));
 
+/** A member whose data belongs to another cluster. */
+export interface ForeignNode {
+  readonly id: number;
+  readonly clusterId?: string;
+}
+
+/** Names the foreign nodes first. Each of their peers reports the same mismatch, without knowing which side has a leader. */
+export function withForeignNodes(
+  reported: readonly Problem[],
+  foreign: readonly ForeignNode[],
+  leader: number,
+): Problem[] {
+  return [
+    ...foreign.map((node) => problemOf('clusterIdMismatch', describeForeignNode(node, leader))),
+    ...reported.filter(({ code }) => foreign.length === 0 || code !== 'clusterIdMismatch'),
+  ];
+}
+
+/** Only a leader can rebuild an emptied node. Even then, the node's data may be the data that the operator wants. */
+function describeForeignNode({ id, clusterId }: ForeignNode, leader: number): string {
+  const detail = clusterId === undefined ? '' : ` (cluster id ${clusterId})`;
+  const cause = `node ${id} belongs to a different cluster${detail} and is not participating`;
+  const guide = 'see docs/guides/troubleshooting.md, "Cluster id mismatch"';
+  if (leader === 0) return `${cause}; ${guide}`;
+  return (
+    `${cause}. To give it the data of node ${leader}, stop node ${id}, move its data directory away, and start it. ` +
+    `Keep that directory, which may have writes that node ${leader} lacks; ${guide}`
+  );
+}
+
 export function findHealthProblems(nodes: readonly CheckedNode[], facts: ClusterFacts): Problem[] {
   // A node opens its peer port only after it has loaded its log.
   const responding = nodes.flatMap(({ id, report, isExplained }) =>

@@ -3,7 +3,7 @@ import { describeNotAdded, distinctCauses } from '../../base/cause.ts';
 import { findMemberDetail, members } from '../../raft/state/configuration.ts';
 import type { Configuration, NodeAddress, NodeId } from '../../raft/state/types.ts';
 import { describePendingMemberChange } from '../../replica/health/health.ts';
-import { isRefusedAsUnknown } from '../../transport/connection-problems.ts';
+import { isRefusedAsForeign, isRefusedAsUnknown } from '../../transport/connection-problems.ts';
 import type { ConnectionProblem } from '../../transport/types.ts';
 import {
   CONNECTING_SECONDS_MAX,
@@ -13,7 +13,14 @@ import {
   membershipInView,
   type NodeDescription,
 } from './phase.ts';
-import { type CheckedNode, findHealthProblems, type HealthReport, problemOf, warningsOf } from './problems.ts';
+import {
+  type CheckedNode,
+  findHealthProblems,
+  type HealthReport,
+  problemOf,
+  warningsOf,
+  withForeignNodes,
+} from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
 import { describeUpgrade } from './upgrade.ts';
 
@@ -82,8 +89,11 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample ? [sample] : []));
   const isLeaderless = samples.some(({ role }) => !lacksData(role)) && samples.every(({ leader }) => leader === null);
   const checked = described.filter((node) => (inside.includes(node) ? !node.pending : isMissedPeer(node, inputs)));
-  const problems = findHealthProblems(
-    checked.map((node) => toCheckedNode(node, healing.includes(node.id), inputs)),
+  const foreign = checked.filter(({ id, reachable }) => !reachable && isRefusedAsForeign(inputs.peerOf(id)));
+  const reported = findHealthProblems(
+    checked
+      .filter((node) => !foreign.includes(node))
+      .map((node) => toCheckedNode(node, healing.includes(node.id), inputs)),
     {
       hasLeader: samples.some(({ leader }) => leader !== null),
       seenBy: nodeId,
@@ -92,6 +102,7 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
       nowMs: atMs,
     },
   );
+  const problems = withForeignNodes(reported, foreign, own?.leader ?? 0);
   const warnings = distinctCauses([
     ...inside.flatMap(({ sample }) => (sample === null ? [] : warningsOf(sample))),
     ...waiting
@@ -108,7 +119,7 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     joining,
     leader: own?.leader ?? null,
     term: own?.term ?? 0,
-    memberChange: configuration === null || isOutside ? '' : describeMemberChange(configuration, healing),
+    memberChange: configuration === null || isOutside ? '' : describeMemberChange(configuration, healing, foreign),
     upgrade: describeUpgrade(
       nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
     ),
@@ -175,11 +186,17 @@ function changingVoters({ voters, votersOutgoing }: Configuration): NodeId[] {
   return [...voters, ...votersOutgoing].filter((id) => !voters.includes(id) || !votersOutgoing.includes(id));
 }
 
-function describeMemberChange(configuration: Configuration, healing: readonly NodeId[]): string {
-  const joining = configuration.details.filter(({ joins }) => joins).map(({ id }) => id);
+function describeMemberChange(
+  configuration: Configuration,
+  healing: readonly NodeId[],
+  foreign: readonly NodeView[],
+): string {
+  // A node of another cluster receives no data, although the leader lists it as joining.
+  const details = configuration.details.filter(({ id }) => !foreign.some((node) => node.id === id));
+  const joining = details.filter(({ joins }) => joins).map(({ id }) => id);
   const isOnlyHealing = [...joining, ...changingVoters(configuration)].every((id) => healing.includes(id));
   const texts = healing.map((id) => `node ${id} lost its data and is restoring it from its peers; no action is needed`);
-  return [...texts, ...(isOnlyHealing ? [] : [describePendingMemberChange(configuration)])].join('; ');
+  return [...texts, ...(isOnlyHealing ? [] : [describePendingMemberChange({ ...configuration, details })])].join('; ');
 }
 
 function buildNodeView(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: ViewInputs): NodeView {

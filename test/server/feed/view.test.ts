@@ -172,6 +172,18 @@ describe('a cluster view', () => {
     });
   });
 
+  it('names a member of another cluster, instead of saying that it receives the data', () => {
+    const details = [detail(1), detail(2), ...[3, 4].map((id) => ({ ...detail(id), joins: true }))];
+    const configuration = { ...createVoterConfiguration([1, 2]), learners: [3, 4], details };
+    const foreign = { isLinked: false, sample: null, problem: 'any wording', refused: true, refusal: 'history' };
+    const own = sampleWith({ healthProblem: 'the ids differ', healthProblemCode: 'clusterIdMismatch' });
+    expect(buildView({ own, configuration, peerOf: (id) => (id === 3 ? foreign : {}) })).toMatchObject({
+      memberChange: 'node 4 receives all data, then it votes',
+      healthProblems: [expect.stringMatching(/^node 3 belongs to a different cluster.* stop node 3, move its data/)],
+      healthProblemCodes: ['clusterIdMismatch'],
+    });
+  });
+
   it('describes the membership change in progress', () => {
     const settled = createVoterConfiguration([1, 2, 3], [1, 2, 3, 4].map(detail));
     const joining = { ...detail(4), joins: true };
