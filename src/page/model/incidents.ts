@@ -19,15 +19,16 @@ export interface Incident {
 
 type Election = NodeSample['elections'][number];
 type TraceStep = NodeSample['electionSteps'][number]['steps'][number];
-type Cause = TraceStep & { readonly atMs: number };
+/** The step with which one node lost its leader, and when that node noticed, by its own clock. */
+type Cause = TraceStep & { readonly noticedAtMs: number };
 /** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
 type IncidentReport = NodeSample['incidents'][number] & { readonly by: number };
 
 export interface IncidentReports {
   /** Keyed by the event, which several nodes may report. */
   readonly reports: ReadonlyMap<string, IncidentReport>;
-  /** By term, the step that started its election. */
-  readonly causes: ReadonlyMap<number, Cause>;
+  /** By term and then by reporting node, the step that started the election. */
+  readonly causes: ReadonlyMap<number, ReadonlyMap<number, Cause>>;
   /** The terms whose election a node has reported taking part in. */
   readonly tracedTerms: ReadonlySet<number>;
 }
@@ -37,11 +38,23 @@ export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map
 /** Why an election started. If the nodes disagree, the earliest cause in this list is shown. */
 const ELECTION_CAUSES_BY_PRIORITY: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
 
-function isBetterCause(cause: Cause, known: Cause): boolean {
-  const kinds = [cause.what, known.what];
+const priorityOf = ({ what }: Cause): number => ELECTION_CAUSES_BY_PRIORITY.indexOf(what);
+
+/**
+ * Chooses among all reports at once. Keeping the better of each pair would depend on their order, because a resignation
+ * competes by time and the other causes by priority.
+ */
+function chooseCause(reported: readonly Cause[]): Cause | undefined {
+  // A node that missed a term names a leader that had already been replaced.
+  const lastTerm = Math.max(...reported.map(({ term }) => term));
+  const causes = reported
+    .filter(({ term }) => term === lastTerm)
+    .sort((a, b) => priorityOf(a) - priorityOf(b) || a.node - b.node);
+  const [first] = causes;
+  if (first?.what === 'invited') return first;
   // A leader may resign because its followers froze, or after it froze itself. The later event is only a consequence.
-  if (kinds.includes('resigned') && !kinds.includes('invited')) return cause.atMs <= known.atMs;
-  return ELECTION_CAUSES_BY_PRIORITY.indexOf(cause.what) <= ELECTION_CAUSES_BY_PRIORITY.indexOf(known.what);
+  const earliestMs = Math.min(...causes.map(({ noticedAtMs }) => noticedAtMs));
+  return causes.find(({ what, noticedAtMs }) => what === 'resigned' && noticedAtMs === earliestMs) ?? first;
 }
 
 /** Adds the reports in `view`, and drops those from before `sinceMs` and the elections before `oldestTerm`. */
@@ -66,10 +79,11 @@ export function recordIncidents(
     }
     for (const { atMs, term, leader, steps } of sample?.electionSteps ?? []) {
       if (leader !== null) tracedTerms.add(term);
-      const [first] = steps;
+      const [first, second] = steps;
       if (leader === null || first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) continue;
-      const cause = { ...first, atMs };
-      if (isBetterCause(cause, causes.get(term) ?? cause)) causes.set(term, cause);
+      // The last heartbeat precedes even a resignation that caused the silence, which the node notices only on timeout.
+      const noticedAtMs = atMs + (first.what === 'lastHeard' ? (second?.afterMs ?? 0) : 0);
+      causes.set(term, new Map(causes.get(term)).set(id, { ...first, noticedAtMs }));
     }
   }
   return {
@@ -82,11 +96,14 @@ export function recordIncidents(
 /** Shorter stalls and elections are routine on a busy machine, and do not count as outages. */
 const OUTAGE_MS_MIN = 1_000;
 
-/** Returns the stalls that were long enough to count as an outage of their node. */
+/** Whether the incident is a stall that was long enough to count as an outage of its node. */
+export const isFreeze = ({ kind, durationMs = 0 }: NodeSample['incidents'][number]): boolean =>
+  kind === 'stall' && durationMs >= OUTAGE_MS_MIN;
+
 export function listFreezes({ reports }: IncidentReports): Outage[] {
-  return [...reports.values()].flatMap(({ kind, by, atMs, durationMs = 0 }) =>
-    kind === 'stall' && durationMs >= OUTAGE_MS_MIN ? [{ fromMs: atMs, toMs: atMs + durationMs, nodes: [by] }] : [],
-  );
+  return [...reports.values()]
+    .filter(isFreeze)
+    .map(({ by, atMs, durationMs = 0 }) => ({ fromMs: atMs, toMs: atMs + durationMs, nodes: [by] }));
 }
 
 /** Returns the incidents since `sinceMs`, oldest first. A successful transfer and its election are one incident. */
@@ -101,7 +118,7 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
     const mayBeRestart = lastTerm === 0 && !known.tracedTerms.has(term);
     lastTerm = term;
     if (mayBeRestart) continue;
-    const cause = known.causes.get(term);
+    const cause = chooseCause([...(known.causes.get(term)?.values() ?? [])]);
     const isItsTransfer = (each: IncidentReport) =>
       each.kind === 'transfer' && each.node === leader && each.term === term - 1;
     const transfer = cause?.what === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;

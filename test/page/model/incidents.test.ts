@@ -1,3 +1,4 @@
+import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   type Incident,
@@ -121,6 +122,52 @@ describe('the incidents', () => {
     expect(incidentsIn([viewAt(1_000, { incidents }, startedBy('invited'))], NODE_2_ELECTED)).toEqual([
       '500 Transfer: Node 1 transferred leadership to node 2.',
     ]);
+  });
+});
+
+describe("an election's cause", () => {
+  /** A node that lost `leader`, the leader of `term`, at `atMs`, and campaigned 300 ms later. */
+  const lostAt = (atMs: number, what: string, leader = 1, term = 4): Partial<NodeSample> => ({
+    electionSteps: [tracedElection(atMs, 5, 2, `0 ${what} ${leader} ${term}\n300 asked 2 5`)],
+  });
+  const causeIn = (...samples: readonly Partial<NodeSample>[]) =>
+    incidentsIn([viewAt(50_000, ...samples)], NODE_2_ELECTED)[0]?.split('because ')[1];
+
+  it('is the same for any order of the reports, and however often they are repeated', () => {
+    const report = fc
+      .tuple(
+        fc.constantFrom(0, 100, 300, 1_000, 35_000),
+        fc.constantFrom('invited', 'linkLost', 'lastHeard', 'resigned', 'asked'),
+        fc.constantFrom(1, 3),
+        fc.constantFrom(3, 4),
+      )
+      .map((fields) => lostAt(...fields));
+    const arrivals = fc.array(fc.nat(4), { maxLength: 10 });
+    const order = fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 });
+    fc.assert(
+      fc.property(fc.array(report, { minLength: 5, maxLength: 5 }), arrivals, order, (reports, repeats, indexes) => {
+        const viewOfOne = (index: number) => viewAt(50_000, ...reports.map((each, i) => (i === index ? each : {})));
+        const expected = incidentsIn([viewAt(50_000, ...reports)], NODE_2_ELECTED);
+        expect(incidentsIn([...indexes, ...repeats].map(viewOfOne), NODE_2_ELECTED)).toEqual(expected);
+        expect(incidentsIn([viewAt(50_000, ...indexes.map((i) => reports[i] ?? {}))], NODE_2_ELECTED)).toEqual(
+          expected,
+        );
+      }),
+    );
+  });
+
+  it('is the lost majority if followers froze, although the last heartbeat preceded the resignation', () => {
+    expect(causeIn(lostAt(4_300, 'resigned'), lostAt(35_000, 'linkLost'), lostAt(4_250, 'lastHeard'))).toBe(
+      'node 1 lost contact with a majority and stepped down.',
+    );
+  });
+
+  it('is the silence of a leader that froze and resigned afterward', () => {
+    expect(causeIn(lostAt(35_000, 'resigned'), lostAt(0, 'lastHeard'))).toBe('node 1 stopped sending heartbeats.');
+  });
+
+  it('does not blame an earlier leader, which a node that missed a term still remembers', () => {
+    expect(causeIn(lostAt(1_000, 'lastHeard'), lostAt(0, 'linkLost', 3, 3))).toBe('node 1 stopped sending heartbeats.');
   });
 });
 
