@@ -5,11 +5,12 @@ import {
   HISTORY_WINDOW_MS,
   type History,
   type HistoryPoint,
-  hideMinorityRequests,
   isObserved,
+  markUncounted,
   type Outage,
   quantilesOf,
 } from './history.ts';
+import { isFreeze } from './incidents.ts';
 
 /**
  * Backfills the charts from each node's recorded past, for the time before the page was opened or while it was
@@ -33,6 +34,8 @@ interface NodeHistory {
   readonly steps: readonly HistoryStep[];
   /** When this node was disconnected from its peers. */
   readonly outages: readonly Outage[];
+  /** With `atMs` converted to the watched node's clock. */
+  readonly incidents: NodeSample['incidents'];
   readonly boundsMs: readonly number[];
 }
 
@@ -47,10 +50,25 @@ export function recordNodeHistories(known: HistoriesByNode, { nodes, atMs }: Clu
     const past = sample?.past;
     if (!past || past.points.length === 0) return [];
     const { boundsMs } = sample.requestDurations;
-    const steps = toHistorySteps(past, atMs - silentMs);
-    return [[id, { stepMs: past.stepMs, steps, outages: toOutages(past, steps, atMs - silentMs), boundsMs }]];
+    const reportedAtMs = atMs - silentMs;
+    const steps = toHistorySteps(past, reportedAtMs);
+    const outages = toOutages(past, steps, reportedAtMs);
+    const incidents = sample.incidents.map((incident) => ({ ...incident, atMs: reportedAtMs - incident.ageMs }));
+    const latest = { stepMs: past.stepMs, steps, outages, incidents, boundsMs };
+    return [[id, withEarlierPast(latest, known.get(id) ?? latest, atMs - HISTORY_WINDOW_MS)]];
   });
   return reported.length === 0 ? known : new Map([...known, ...reported]);
+}
+
+/** Keeps what a node reported before it restarted. The feed sends all pasts again whenever any watcher connects. */
+function withEarlierPast(latest: NodeHistory, earlier: NodeHistory, sinceMs: number): NodeHistory {
+  const isForgotten = (endMs: number) => endMs > sinceMs && endMs <= (latest.steps[0]?.startMs ?? 0);
+  return {
+    ...latest,
+    steps: [...earlier.steps.filter(({ endMs }) => isForgotten(endMs)), ...latest.steps],
+    outages: [...earlier.outages.filter(({ toMs }) => isForgotten(toMs)), ...latest.outages],
+    incidents: [...earlier.incidents.filter(({ atMs }) => isForgotten(atMs)), ...latest.incidents],
+  };
 }
 
 function toHistorySteps({ stepMs, newestMs, points }: ReportedHistory, reportedAtMs: number): HistoryStep[] {
@@ -73,16 +91,22 @@ function toOutages({ outages }: ReportedHistory, steps: readonly HistoryStep[], 
 }
 
 /** Adds points for the periods that the page did not observe live. */
-export function backfillHistory(history: History, pasts: HistoriesByNode, voters: ClusterView['voters']): History {
+export function backfillHistory(
+  history: History,
+  pasts: HistoriesByNode,
+  voters: ClusterView['voters'],
+  learners: ClusterView['learners'],
+): History {
   if (pasts.size === 0) return history;
   const observed = history.points.filter(isObserved);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
   const stepMs = Math.max(...[...pasts.values()].map((backfilled) => backfilled.stepMs));
   const backfilled: HistoryPoint[] = [];
-  for (let atMs = nowMs - HISTORY_WINDOW_MS + stepMs; atMs <= nowMs; atMs += stepMs) {
+  for (const atMs of listStepEnds(nowMs, stepMs)) {
     if (observed.some((point) => point.atMs > atMs - stepMs && point.atMs <= atMs)) continue;
     const point = buildPointEndingAt(atMs, stepMs, pasts);
-    if (point !== null) backfilled.push(hideMinorityRequests(point, voters));
+    const members = membersAt(atMs - stepMs / 2, [...voters, ...learners], pasts);
+    if (point !== null) backfilled.push(markUncounted(point, point.reporters, voters, members));
     else if (backfilled.length > 0) backfilled.push({ ...gapPoint(atMs), isBackfilled: true });
   }
   if (backfilled.length === 0) return history;
@@ -96,6 +120,25 @@ export function backfillHistory(history: History, pasts: HistoriesByNode, voters
   return { ...history, points };
 }
 
+/** Steps end at multiples of `stepMs`, and lastly now, so that the past looks the same whenever the page is opened. */
+function listStepEnds(nowMs: number, stepMs: number): number[] {
+  const ends: number[] = [];
+  const firstMs = (Math.floor((nowMs - HISTORY_WINDOW_MS) / stepMs) + 1) * stepMs;
+  for (let atMs = firstMs; atMs < nowMs; atMs += stepMs) ends.push(atMs);
+  return [...ends, nowMs];
+}
+
+/** Undoes the additions and removals since `momentMs`, as far as any node remembers them. */
+function membersAt(momentMs: number, current: readonly number[], pasts: HistoriesByNode): number[] {
+  const members = new Set(current);
+  const later = [...pasts.values()].flatMap(({ incidents }) => incidents.filter(({ atMs }) => atMs > momentMs));
+  for (const { node, change } of later.sort((a, b) => b.atMs - a.atMs)) {
+    if (node !== undefined && change === 'added') members.delete(node);
+    if (node !== undefined && change === 'removed') members.add(node);
+  }
+  return [...members];
+}
+
 interface MatchedPoint {
   readonly id: number;
   readonly point: NodePoint;
@@ -104,9 +147,13 @@ interface MatchedPoint {
 }
 
 /** Builds the point for the step that ends at `atMs`; null if no node has data for it. */
-function buildPointEndingAt(atMs: number, stepMs: number, pasts: HistoriesByNode): HistoryPoint | null {
-  const foundAt = (momentMs: number) =>
-    [...pasts].flatMap(([id, remembered]) => findNodePointAt(id, remembered, momentMs));
+function buildPointEndingAt(
+  atMs: number,
+  stepMs: number,
+  pasts: HistoriesByNode,
+): Omit<HistoryPoint, 'uncounted'> | null {
+  const running = [...pasts].filter(([, past]) => !wasFrozen(past, atMs - stepMs / 2, atMs));
+  const foundAt = (momentMs: number) => running.flatMap(([id, past]) => findNodePointAt(id, past, momentMs));
   const atMiddle = foundAt(atMs - stepMs / 2);
   // Fall back to the end of the step, in case all nodes started after its midpoint.
   const found = atMiddle.length > 0 ? atMiddle : foundAt(atMs);
@@ -134,6 +181,11 @@ function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
   // During an upgrade, the nodes of the last release do not report `ready`.
   const current = points.filter(({ ready }) => ready !== false);
   return current.find(({ lagEntries }) => lagEntries !== null) ?? current[0];
+}
+
+/** A step that overlaps a freeze has the requests from before or after it, which must not be drawn inside it. */
+function wasFrozen({ incidents }: NodeHistory, fromMs: number, toMs: number): boolean {
+  return incidents.filter(isFreeze).some(({ atMs, durationMs = 0 }) => atMs < toMs && atMs + durationMs > fromMs);
 }
 
 function findNodePointAt(id: number, { steps, boundsMs }: NodeHistory, momentMs: number): MatchedPoint[] {

@@ -16,7 +16,9 @@ export const HISTORY_WINDOW_MS = 10 * 60 * 1000;
  * would be noisy.
  */
 const POINT_INTERVAL_MS = 900;
-/** If no view arrives for this long, the charts show a gap. */
+/** A sample's time is computed anew from each view, so the same sample can look this much newer in the next one. */
+const SAMPLE_TIME_ERROR_MS = 100;
+/** If no view arrives for this long, the charts show a gap. Samples that are further apart cannot date their requests. */
 const CHART_GAP_THRESHOLD_MS = 3_500;
 /** Quantiles are computed over this many points, because a single second may have too few requests to be meaningful. */
 const QUANTILE_WINDOW_POINTS = 5;
@@ -24,9 +26,11 @@ const QUANTILE_WINDOW_POINTS = 5;
 export interface HistoryPoint {
   /** The time of the point, by the watched node's clock. */
   readonly atMs: number;
-  /** The nodes whose requests are known. Empty for the first point and in gaps. */
+  /** The nodes that have reported on the time up to this point. Empty for the first point and in gaps. */
   readonly reporters: readonly number[];
-  /** Keys per second, summed over `reporters`. Null unless they include a majority of the voters. */
+  /** The members whose requests the rates lack. Empty if there are no rates. */
+  readonly uncounted: readonly number[];
+  /** Keys per second. Null unless the requests of a majority of the voters are known. */
   readonly readsPerSecond: number | null;
   readonly writesPerSecond: number | null;
   /** Request latency. The quantiles are null if there were no requests. */
@@ -146,7 +150,7 @@ function addUnreachableToLastPoint(history: History, last: HistoryPoint, away: r
 export function gapPoint(atMs: number): HistoryPoint {
   return {
     ...{ atMs, readsPerSecond: null, writesPerSecond: null, lagEntries: null, away: [], isBackfilled: false },
-    ...{ items: null, storeBytes: null, reporters: [] },
+    ...{ items: null, storeBytes: null, reporters: [], uncounted: [] },
     ...{ readMs: NO_QUANTILES, writeMs: NO_QUANTILES, durations: { boundsMs: [], reads: [], writes: [] } },
   };
 }
@@ -168,10 +172,11 @@ function buildPoint(
   before: ReadonlyMap<number, CounterBaseline>,
   points: readonly HistoryPoint[],
 ): Omit<HistoryPoint, 'away'> {
-  const pairs = [...current].flatMap(([id, now]) => {
+  const reported = [...current].flatMap(([id, now]) => {
     const then = before.get(id);
-    return then !== undefined && now.atMs > then.atMs ? [{ id, now, then }] : [];
+    return then !== undefined && now.atMs - then.atMs > SAMPLE_TIME_ERROR_MS ? [{ id, now, then }] : [];
   });
+  const pairs = reported.filter(({ now, then }) => now.atMs - then.atMs <= CHART_GAP_THRESHOLD_MS);
   const rate = (count: (sample: NodeSample) => number) =>
     pairs.reduce((sum, { now, then }) => {
       const seconds = (now.atMs - then.atMs) / 1000;
@@ -186,7 +191,7 @@ function buildPoint(
   const { items = null, storeBytes = null } = mostAdvancedSample(view) ?? {};
   const point = {
     ...{ atMs: view.atMs, items, storeBytes },
-    reporters: pairs.map(({ id }) => id),
+    reporters: reported.map(({ id }) => id),
     readsPerSecond: rate(({ operations }) => operations.get),
     writesPerSecond: rate(totalWrites),
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
@@ -195,16 +200,23 @@ function buildPoint(
     isBackfilled: false,
     durations,
   };
-  return hideMinorityRequests(point, view.voters);
+  const counted = pairs.map(({ id }) => id);
+  return markUncounted(point, counted, view.voters, [...view.voters, ...view.learners]);
 }
 
-/** Leaves a gap in the request rates if most voters did not report, because the few others may have been idle. */
-export function hideMinorityRequests<Point extends Omit<HistoryPoint, 'away'>>(
+/**
+ * Names the members whose requests the rates lack. Leaves a gap in the rates instead if those are most of the voters,
+ * because the few others may have been idle.
+ */
+export function markUncounted<Point extends Pick<HistoryPoint, 'readsPerSecond' | 'writesPerSecond'>>(
   point: Point,
+  counted: readonly number[],
   voters: ClusterView['voters'],
-): Point {
-  if (includesMajority(point.reporters, voters)) return point;
-  return { ...point, readsPerSecond: null, writesPerSecond: null };
+  members: readonly number[],
+): Point & Pick<HistoryPoint, 'uncounted'> {
+  if (!includesMajority(counted, voters))
+    return { ...point, readsPerSecond: null, writesPerSecond: null, uncounted: [] };
+  return { ...point, uncounted: members.filter((id) => !counted.includes(id)).sort((a, b) => a - b) };
 }
 
 /** Returns the latency histogram of the requests that a node served between two samples. */

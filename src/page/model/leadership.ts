@@ -80,7 +80,20 @@ export function findOutages(points: readonly HistoryPoint[], unseen: readonly Ou
     const fromMs = recordedOutages.at(-1)?.toMs ?? points[i - 1]?.atMs ?? atMs;
     return away.length === 0 ? recordedOutages : [...recordedOutages, { fromMs, toMs: atMs, nodes: away }];
   });
-  const periods = [...disconnections, ...unseen];
+  return mergeOutages([...disconnections, ...unseen]);
+}
+
+/** Returns the periods in which the request rates lack the share of some nodes. */
+export function findUncounted(points: readonly HistoryPoint[]): Outage[] {
+  return mergeOutages(
+    points.flatMap(({ atMs, uncounted: nodes }, i) =>
+      nodes.length === 0 ? [] : { fromMs: points[i - 1]?.atMs ?? atMs, toMs: atMs, nodes },
+    ),
+  );
+}
+
+/** Returns periods that do not overlap, each as long as the same nodes were affected. */
+function mergeOutages(periods: readonly Outage[]): Outage[] {
   const outages: Outage[] = [];
   for (const { fromMs, toMs } of splitAtBoundaries(periods)) {
     const nodes = nodesOutAt(periods, fromMs);

@@ -4,15 +4,15 @@ import type { LeadershipPeriod } from '../model/leadership.ts';
 import { createElement } from './elements.ts';
 
 /**
- * Horizontal bands above the charts, on the same time axis, that show which node was the leader and which nodes were
- * unreachable.
+ * Horizontal bands above the charts, on the same time axis, that show which node was the leader, which nodes were
+ * unreachable, and whose requests the charts lack.
  */
 
 /** One time span within a band. */
 interface TimelineStripSegment {
   readonly fromMs: number;
   readonly toMs: number;
-  readonly kind: 'leader' | 'none' | 'away';
+  readonly kind: 'leader' | 'none' | 'away' | 'uncounted';
   readonly text: string;
   /** Secondary text, which is hidden first when the segment is too narrow. */
   readonly detail: string;
@@ -36,6 +36,11 @@ export function outageSegment({ nodes, fromMs, toMs }: Outage, restarts: readonl
     totals: nodes.map((id) => `Node ${id} for${restarts.some((each) => each.nodes.includes(id)) ? ' up to' : ''}`),
   };
 }
+
+export const uncountedSegment = (period: Outage): TimelineStripSegment => ({
+  ...outageSegment(period, []),
+  kind: 'uncounted',
+});
 
 function summarizeOutages(segments: readonly TimelineStripSegment[]): string[] {
   const totalsMs = new Map<string, number>();

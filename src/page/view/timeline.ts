@@ -1,5 +1,5 @@
 import type uPlot from 'uplot';
-import { timeText } from '../../base/format.ts';
+import { nodesText, timeText } from '../../base/format.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { backfillHistory, type HistoriesByNode, recordNodeHistories } from '../model/backfill.ts';
 import { isLeaderless } from '../model/headline.ts';
@@ -14,12 +14,13 @@ import {
 } from '../model/incidents.ts';
 import {
   findOutages,
+  findUncounted,
   type LeadershipsByNode,
   leadershipsBetween,
   mergeLeaderships,
   recordLeaderships,
 } from '../model/leadership.ts';
-import { createTimelineStrip, leaderSegment, outageSegment } from './bands.ts';
+import { createTimelineStrip, leaderSegment, outageSegment, uncountedSegment } from './bands.ts';
 import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';
 import { createIncidentStrips } from './incident-strips.ts';
@@ -53,6 +54,7 @@ export function createTimeline() {
   const showIncidents = createIncidentStrips(container);
   const showLeaders = createTimelineStrip(container, 'Leader');
   const showOutages = createTimelineStrip(container, 'Unreachable');
+  const showUncounted = createTimelineStrip(container, 'Requests not counted');
   const charts = CHARTS.map((chart, i) => {
     const { element, plotContainer, show } = createChartRow(chart);
     container.append(element);
@@ -91,6 +93,7 @@ export function createTimeline() {
       from,
       to,
     );
+    showUncounted(findUncounted(history.points).map(uncountedSegment), from, to);
     showValues();
   };
   connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);
@@ -109,7 +112,7 @@ export function createTimeline() {
       const updatedPasts = recordNodeHistories(pasts, view);
       // A new node receives the pasts of its peers before it knows the voters.
       if (updatedPasts !== pasts || view.voters.join() !== voters.join())
-        history = backfillHistory(history, updatedPasts, view.voters);
+        history = backfillHistory(history, updatedPasts, view.voters, view.learners);
       pasts = updatedPasts;
       voters = view.voters;
       leaderships = recordLeaderships(leaderships, view, nowMs - HISTORY_WINDOW_MS);
@@ -164,5 +167,6 @@ function screenReaderText(point: HistoryPoint): string {
   const values = CHARTS.flatMap(({ series, format }) =>
     series.map(({ name, value }) => `${name} ${format(value(point))}`),
   );
-  return `${timeText(point.atMs)}: ${values.join(', ')}`;
+  const lack = point.uncounted.length === 0 ? [] : [`not counting the requests of ${nodesText(point.uncounted)}`];
+  return `${timeText(point.atMs)}: ${[...values, ...lack].join(', ')}`;
 }

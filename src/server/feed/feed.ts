@@ -8,14 +8,7 @@ import { MetricsHistoryRecorder } from './metrics-history.ts';
 import type { NodeMetricsReading } from './reading.ts';
 import { buildSample } from './sample.ts';
 import type { Tracers } from './tracers.ts';
-import {
-  type ClusterView,
-  ELECTIONS_REPORTED_MAX,
-  HISTORY_STEP_MS,
-  type NodeSample,
-  type NodeView,
-  nodeSampleSchema,
-} from './types.ts';
+import { type ClusterView, ELECTIONS_REPORTED_MAX, type NodeSample, type NodeView, nodeSampleSchema } from './types.ts';
 import { buildClusterView, type ListedNode, listNodeIds, type PeerState } from './view.ts';
 
 /**
@@ -115,8 +108,9 @@ export class ClusterFeed implements SampleHandler {
   readonly #recordHistoryStep = (): void => {
     const { clock, read } = this.#options;
     const sample = buildSample(read(), { elections: [], electionSteps: [], incidents: [], lastWrite: null });
-    this.#historyRecorder.finishStep(sample, clock.monotonicMs());
-    this.#cancelHistoryTimer = clock.after(HISTORY_STEP_MS, this.#recordHistoryStep);
+    const nowMs = clock.monotonicMs();
+    this.#historyRecorder.finishStep(sample, nowMs);
+    this.#cancelHistoryTimer = clock.after(Math.ceil(this.#historyRecorder.stepEndMs - nowMs), this.#recordHistoryStep);
   };
 
   readonly #pollFlushCount = (): void => {

@@ -19,7 +19,7 @@ type SampleCounters = Pick<
 >;
 
 export class MetricsHistoryRecorder {
-  readonly #points: MetricsHistoryReport['points'] = [];
+  #points: MetricsHistoryReport['points'] = [];
   /** The sample taken at the start of the current step. */
   #stepStartSample: SampleCounters | null = null;
   #stepStartMs = 0;
@@ -55,35 +55,46 @@ export class MetricsHistoryRecorder {
   }
 
   /**
-   * Ends the current step and starts the next. Call every `HISTORY_STEP_MS`. A late call means that the process was
-   * paused, and the missed steps are recorded as null.
+   * When the current step is due to end. A report dates its points by counting steps backward, so all steps must have
+   * the same length, however late the previous one was finished.
    */
+  get stepEndMs(): number {
+    return this.#stepStartMs + HISTORY_STEP_MS;
+  }
+
+  /** Ends the current step and starts the one that includes `nowMs`. Call at `stepEndMs`. */
   finishStep(sample: SampleCounters | null, nowMs: number): void {
-    if (this.#stepStartSample !== null) {
-      const missed = Math.round((nowMs - this.#stepStartMs) / HISTORY_STEP_MS) - 1;
-      for (let i = 0; i < Math.min(missed, HISTORY_POINTS_MAX); i++) this.#points.push(null);
-      this.#points.push(sample && this.#buildPoint(this.#stepStartSample, sample));
-      this.#points.splice(0, this.#points.length - HISTORY_POINTS_MAX);
-    }
+    const first = this.#stepStartSample;
+    const steps = Math.max(1, Math.floor((nowMs - this.#stepStartMs) / HISTORY_STEP_MS));
+    if (first !== null)
+      this.#points = this.#pointsWith(sample && this.#buildPoint(first, sample), steps - 1).slice(-HISTORY_POINTS_MAX);
     this.#disconnectedInStep.clear();
     const missing = sample === null ? [] : this.#unreachablePeers(sample);
     this.#endOutages((id) => !missing.includes(id), nowMs);
     // Skip this on the first step, because a node that has just started has no peer connections yet.
-    if (this.#stepStartSample !== null) for (const id of missing) this.#markDisconnected(id, this.#stepStartMs);
+    if (first !== null) for (const id of missing) this.#markDisconnected(id, this.#stepStartMs);
     this.#stepStartSample = sample;
-    this.#stepStartMs = nowMs;
+    this.#stepStartMs = first === null ? nowMs : this.#stepStartMs + steps * HISTORY_STEP_MS;
   }
 
   /** Returns the recorded points, plus a partial point for the current step that ends at `sample`. */
   report(sample: SampleCounters, nowMs: number): MetricsHistoryReport {
     if (this.#stepStartSample === null) return { stepMs: HISTORY_STEP_MS, newestMs: 0, points: [] };
-    const newestMs = Math.min(HISTORY_STEP_MS, Math.round(nowMs - this.#stepStartMs));
+    const elapsedMs = Math.max(0, Math.round(nowMs - this.#stepStartMs));
+    // A process that resumes may respond to a sample request before its overdue timer fires.
+    const missed = Math.max(0, Math.ceil(elapsedMs / HISTORY_STEP_MS) - 1);
     return {
       stepMs: HISTORY_STEP_MS,
-      newestMs,
-      points: [...this.#points, this.#buildPoint(this.#stepStartSample, sample)],
+      newestMs: elapsedMs - missed * HISTORY_STEP_MS,
+      points: this.#pointsWith(this.#buildPoint(this.#stepStartSample, sample), missed).slice(-HISTORY_POINTS_MAX - 1),
       outages: this.#reportOutages(sample, nowMs),
     };
+  }
+
+  /** Steps are missed while the process is paused. The requests in `point` were served before that, so it comes first. */
+  #pointsWith(point: Point | null, missedSteps: number): MetricsHistoryReport['points'] {
+    const length = Math.min(missedSteps, HISTORY_POINTS_MAX + 1);
+    return [...this.#points, point, ...Array.from({ length }, () => null)];
   }
 
   /** A peer that has never been connected may be about to, until an attempt fails. */

@@ -29,7 +29,7 @@ function pointsOf(...views: readonly ClusterView[]) {
   for (const view of views) {
     history = recordView(history, view);
     const updatedPasts = recordNodeHistories(pasts, view);
-    if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts, view.voters);
+    if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts, view.voters, view.learners);
     pasts = updatedPasts;
   }
   return history.points;
@@ -179,6 +179,60 @@ describe('a newly opened page', () => {
       viewAt(NOW_MS, nodeWithPast(10_000, pointWith({ reads: 10 }), null, pointWith({ reads: 20 }))),
     );
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([1, null, 2]);
+  });
+});
+
+describe('the request rates of the past', () => {
+  const busy = pointWith({ reads: 100 });
+  const running = nodeWithPast(10_000, busy, busy, busy);
+  const restarted = nodeWithPast(10_000, busy);
+  const ratesOf = (...views: readonly ClusterView[]) =>
+    pointsOf(...views).map(({ readsPerSecond, uncounted }) => ({ readsPerSecond, uncounted }));
+  const withIncident = ({ sample }: TestNode, incident: Omit<NodeSample['incidents'][number], 'atMs'>): TestNode => ({
+    sample: sampleWith({ ...sample, incidents: [{ ...incident, atMs: 0 }] }),
+  });
+
+  it('name the node whose share a restart has erased', () => {
+    expect(ratesOf(viewAt(NOW_MS, running, running, restarted))).toEqual([
+      { readsPerSecond: 20, uncounted: [3] },
+      { readsPerSecond: 20, uncounted: [3] },
+      { readsPerSecond: 30, uncounted: [] },
+    ]);
+  });
+
+  it('name a learner too, and a removed node, but no node before it was added', () => {
+    const uncountedIn = (view: ClusterView) => ratesOf(view).map(({ uncounted }) => uncounted);
+    const saw = (change: string) => withIncident(running, { kind: 'membership', node: 3, change, ageMs: 12_000 });
+    const withLearner = viewWith({ atMs: NOW_MS, voters: [1, 2], learners: [3] }, [running, running, restarted]);
+    expect(uncountedIn(withLearner)).toEqual([[3], [3], []]);
+    expect(uncountedIn(viewAt(NOW_MS, saw('removed'), running))).toEqual([[3], [3], []]);
+    expect(uncountedIn(viewAt(NOW_MS, saw('added'), running, restarted))).toEqual([[], [], []]);
+  });
+
+  it('keep the share of a node that restarts while the page is open', () => {
+    const longer = nodeWithPast(10_000, busy, busy, busy, busy, busy);
+    const views = [viewAt(NOW_MS, running, running, running), viewAt(NOW_MS + 20_000, longer, longer, restarted)];
+    expect(ratesOf(...views).slice(0, 3)).toEqual(Array(3).fill({ readsPerSecond: 30, uncounted: [] }));
+  });
+
+  it('show no requests while a node was paused, wherever it has recorded them', () => {
+    const stall = { kind: 'stall', ageMs: 37_000, durationMs: 26_000 };
+    const paused = withIncident(nodeWithPast(10_000, busy, null, null, busy, busy), stall);
+    expect(pointsOf(viewAt(NOW_MS, paused)).map(({ readsPerSecond }) => readsPerSecond)).toEqual([
+      10,
+      null,
+      null,
+      null,
+      10,
+    ]);
+  });
+
+  it('are the same whenever the page is opened', () => {
+    const openedAfter = (ms: number) =>
+      pointsOf(viewAt(NOW_MS + ms, nodeWithPast(ms, busy, pointWith({ reads: 500 }), pointWith({}))))
+        .filter(({ atMs }) => atMs <= NOW_MS)
+        .map(({ atMs, readsPerSecond }) => ({ atMs, readsPerSecond }));
+    expect(openedAfter(7_000)).toEqual(openedAfter(2_000));
   });
 });
 

@@ -38,6 +38,25 @@ describe('the history', () => {
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, null, 100]);
   });
 
+  it('names a silent node as uncounted, until two of its samples are close enough to date its requests', () => {
+    const viewOf = (seconds: number, sampledAtSeconds: number) => {
+      const reporting = { sample: sampleWithCounts(10 * seconds) };
+      // Rounding makes the same sample look a little newer in each view.
+      const silentMs = (seconds - sampledAtSeconds) * 999;
+      return viewAt(1_000 * seconds, [
+        reporting,
+        reporting,
+        { sample: sampleWithCounts(10 * sampledAtSeconds), silentMs },
+      ]);
+    };
+    const { points } = historyOf(...[0, 1, 1, 1, 1, 5, 6].map((sampledAt, seconds) => viewOf(seconds, sampledAt)));
+    expect(points.slice(1).map(({ readsPerSecond, uncounted }) => ({ readsPerSecond, uncounted }))).toEqual([
+      { readsPerSecond: 30, uncounted: [] },
+      ...Array(4).fill({ readsPerSecond: 20, uncounted: [3] }),
+      { readsPerSecond: 30, uncounted: [] },
+    ]);
+  });
+
   it('handles the counter reset of a restarted node', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(9_000) }]),
@@ -58,13 +77,14 @@ describe('the history', () => {
     ]);
   });
 
-  it('has a gap where no views arrived', () => {
+  it('has a gap where no views arrived, and does not move the requests of that time after it', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(0) }]),
       viewAt(2_000, [{ sample: sampleWithCounts(10) }]),
       viewAt(12_000, [{ sample: sampleWithCounts(110) }]),
+      viewAt(13_000, [{ sample: sampleWithCounts(110) }]),
     );
-    expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, 10, null, 10]);
+    expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, 10, null, null, 0]);
   });
 
   it('drops points older than ten minutes, and all points if the clock jumps backward', () => {

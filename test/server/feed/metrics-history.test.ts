@@ -96,9 +96,33 @@ describe("a node's recorded past", () => {
     past.finishStep(sampleWithCounts(0, 0), HISTORY_STEP_MS);
     past.finishStep(sampleWithCounts(0, 0), 4 * HISTORY_STEP_MS);
     const isKnown = () => past.report(sampleWithCounts(0, 0), 0).points.map((point) => point !== null);
-    expect(isKnown()).toEqual([true, false, false, true, true]);
+    expect(isKnown()).toEqual([true, true, false, false, true]);
     past.finishStep(sampleWithCounts(0, 0), 1_000 * HISTORY_STEP_MS);
     expect(isKnown()).toHaveLength(HISTORY_POINTS_MAX + 1);
+  });
+
+  it.each([
+    ['before', false],
+    ['after', true],
+  ])('keeps requests at the time when they were served, %s the timer that a pause has delayed', (_when, hasFired) => {
+    const past = new MetricsHistoryRecorder();
+    past.finishStep(sampleWithCounts(0, 0), 0);
+    past.finishStep(sampleWithCounts(100, 0), 10_000);
+    if (hasFired) past.finishStep(sampleWithCounts(130, 0), 47_000);
+    const { points, newestMs } = past.report(sampleWithCounts(130, 0), 47_000);
+    const startMsOf = (i: number) => 47_000 - newestMs - (points.length - 1 - i) * HISTORY_STEP_MS;
+    expect(points.flatMap((point, i) => (point?.reads ? { startMs: startMsOf(i), reads: point.reads } : []))).toEqual([
+      { startMs: 0, reads: 100 },
+      { startMs: 10_000, reads: 30 },
+    ]);
+  });
+
+  it('shortens the step after a late one, so that earlier steps keep their times', () => {
+    const past = new MetricsHistoryRecorder();
+    past.finishStep(sampleWithCounts(0, 0), 0);
+    past.finishStep(sampleWithCounts(0, 0), 14_000);
+    expect(past.report(sampleWithCounts(0, 0), 15_000).newestMs).toBe(5_000);
+    expect(past.stepEndMs).toBe(20_000);
   });
 
   it('fits in a sample at its maximum size', () => {
