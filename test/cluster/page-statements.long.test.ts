@@ -290,6 +290,22 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
       expect(await page.locator('body').innerText()).not.toMatch(/Node 1|demo|Committed/i);
     });
 
+    it('marks the request rates from before a node restarted', async () => {
+      const point = { reads: 100, writes: 0, readDurations: [], writeDurations: [], lagEntries: null, away: [] };
+      const nodes = [5, 5, 2].map((length) => {
+        const points = Array.from({ length }, () => ({ ...point, items: 0, storeBytes: 0 }));
+        return { sample: sampleWith({ past: { stepMs: 10_000, newestMs: 10_000, points } }) };
+      });
+      const { page, send } = await openFedPage();
+      await send(viewWith({ atMs: 1_000_000 }, nodes));
+      const strip = page.locator('.strip', { hasText: 'Requests not counted' });
+      await strip.getByText(/^Node 3 for .* in total$/).waitFor();
+      await page.getByRole('slider').fill('-30');
+      expect(await page.getByRole('slider').getAttribute('aria-valuetext')).toMatch(
+        /reads 20, .*not counting the requests of node 3$/,
+      );
+    });
+
     it('does not take the election after a restart for the transfer that the shutdown began', async () => {
       const transfer = { kind: 'transfer', node: 2, term: 4, reason: 'shutdown', atMs: 1_000, ageMs: 9_000 };
       const elections = [{ atMs: 9_000, term: 5, leader: 2 }];

@@ -244,8 +244,13 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
   it('shows the time before it was opened, including which node was unreachable', async () => {
     await tab.open((await openFakePort(0)).url);
     await page.getByRole('heading', { name: 'Unreachable' }).waitFor();
-    expect(await page.locator('.band [data-kind]').evaluateAll((all) => all.map((part) => part.title))).toEqual([
-      ...['Node 1 term 14', 'No leader', 'Node 2 term 15', 'Node 1'],
+    const segments = page.locator('.band [data-kind]');
+    expect(await segments.evaluateAll((all) => all.map((part) => `${part.dataset['kind']}: ${part.title}`))).toEqual([
+      'leader: Node 1 term 14',
+      'none: No leader',
+      'leader: Node 2 term 15',
+      'away: Node 1',
+      'uncounted: Node 1',
     ]);
     const slider = page.getByRole('slider');
     await slider.fill('-480');
