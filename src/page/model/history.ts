@@ -20,8 +20,8 @@ const POINT_INTERVAL_MS = 900;
 const SAMPLE_TIME_ERROR_MS = 100;
 /** If no view arrives for this long, the charts show a gap. Samples that are further apart cannot date their requests. */
 const CHART_GAP_THRESHOLD_MS = 3_500;
-/** Quantiles are computed over this many points, because a single second may have too few requests to be meaningful. */
-const QUANTILE_WINDOW_POINTS = 5;
+/** Quantiles are computed over this period, because a single second may have too few requests to be meaningful. */
+const QUANTILE_WINDOW_MS = 5_000;
 
 export interface HistoryPoint {
   /** The time of the point, by the watched node's clock. */
@@ -187,7 +187,9 @@ function buildPoint(
     reads: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('reads', now, then))),
     writes: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('writes', now, then))),
   };
-  const recent = [...points.slice(1 - QUANTILE_WINDOW_POINTS).map((point) => point.durations), durations];
+  // A backfilled point, or one before a gap, has requests from long before this one.
+  const earlier = points.filter(({ atMs, isBackfilled }) => !isBackfilled && view.atMs - atMs < QUANTILE_WINDOW_MS);
+  const recent = [...earlier.map((point) => point.durations), durations];
   const { items = null, storeBytes = null } = mostAdvancedSample(view) ?? {};
   const point = {
     ...{ atMs: view.atMs, items, storeBytes },
@@ -205,17 +207,26 @@ function buildPoint(
 }
 
 /**
- * Names the members whose requests the rates lack. Leaves a gap in the rates instead if those are most of the voters,
+ * Names the members whose requests the rates and latencies lack. Leaves a gap instead if those are most of the voters,
  * because the few others may have been idle.
  */
-export function markUncounted<Point extends Pick<HistoryPoint, 'readsPerSecond' | 'writesPerSecond'>>(
+export function markUncounted<
+  Point extends Pick<HistoryPoint, 'readsPerSecond' | 'writesPerSecond' | 'readMs' | 'writeMs'>,
+>(
   point: Point,
   counted: readonly number[],
   voters: ClusterView['voters'],
   members: readonly number[],
 ): Point & Pick<HistoryPoint, 'uncounted'> {
   if (!includesMajority(counted, voters))
-    return { ...point, readsPerSecond: null, writesPerSecond: null, uncounted: [] };
+    return {
+      ...point,
+      readsPerSecond: null,
+      writesPerSecond: null,
+      readMs: NO_QUANTILES,
+      writeMs: NO_QUANTILES,
+      uncounted: [],
+    };
   return { ...point, uncounted: members.filter((id) => !counted.includes(id)).sort((a, b) => a - b) };
 }
 

@@ -236,6 +236,21 @@ describe('the request rates of the past', () => {
   });
 });
 
+describe('the latencies of the past', () => {
+  const slow = nodeWithPast(10_000, pointWith({ reads: 1, readDurations: [0, 0, 1] }));
+
+  it('are not repeated in the first seconds after the page was opened', () => {
+    const points = pointsOf(viewAt(NOW_MS, slow), viewAt(NOW_MS + 1_000, { sample: sampleWith() }));
+    expect(points.map(({ readMs }) => readMs.median)).toEqual([55, null]);
+  });
+
+  it('have a gap where the rates have one', () => {
+    expect(pointsOf(viewAt(NOW_MS, slow, { sample: null }, { sample: null }))).toMatchObject([
+      { readsPerSecond: null, readMs: { median: null } },
+    ]);
+  });
+});
+
 it('nothing is backfilled if no node reports its past', () => {
   expect(pointsOf(viewAt(NOW_MS, { sample: sampleWith() }), viewAt(NOW_MS + 1_000, { sample: null }))).toHaveLength(2);
 });
