@@ -112,7 +112,11 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       expect(await page.getByRole('row').count()).toBe(4);
       expect(await page.getByRole('row', { name: /^Node 2 leader/ }).count()).toBe(1);
       expect(await page.locator('.band [data-kind]').allTextContents()).toEqual([
-        ...['Node 1term 14', 'No leader', 'Node 2term 15', 'Node 1'],
+        'Node 1term 14',
+        'No leader',
+        'Node 2term 15',
+        'Node 1',
+        'Node 1',
       ]);
       expect(tab.faults).toEqual([]);
       expect([...tab.hosts]).toEqual([new URL(page.url()).host]);
@@ -250,6 +254,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       'none: No leader',
       'leader: Node 2 term 15',
       'away: Node 1',
+      'uncounted: Nodes 1 and 4',
       'uncounted: Node 1',
     ]);
     const slider = page.getByRole('slider');
