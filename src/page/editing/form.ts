@@ -1,7 +1,7 @@
 import { unescapeBytes } from '../store/bytes.ts';
 import { fromEditable, isSameEditable, toEditable } from '../store/editable.ts';
 import { type Item, KEY_BYTES_MAX } from '../store/reads.ts';
-import { type Draft, type Form, NEW_ITEM, type Obstacle, type Save } from './state.ts';
+import { type Draft, type Form, NEW_ITEM, type Obstacle, type Save, type Undo } from './state.ts';
 import { fieldsIn, isLock, withFields } from './versions.ts';
 
 /** How the form of one item reacts to typing, and to new versions of that item. */
@@ -67,6 +67,17 @@ export function afterSave(form: Form, save: Save, result: Item): Form {
   const shown = form.draft.value;
   const isShownSaved = shown !== undefined && shown !== save.draft.value && fromEditable(shown) === save.fields.value;
   return { ...next, baseText: isShownSaved ? shown : (save.draft.value ?? next.baseText) };
+}
+
+/**
+ * Bases a later edit on what Undo has restored, since the user's own write is no conflict. If that is the version of
+ * another client, saving would overwrite it once more, so the warning is due.
+ */
+export function afterUndo(form: Form, { change: { fields }, wasForced }: Undo, result: Item | null): Form {
+  if (wasForced) return form;
+  if (result === null) return withBase(form, null);
+  if (fields === null) return withBase(form, form.base ?? result);
+  return withBase(form, form.base && withFields(form.base, fieldsIn(fields), result));
 }
 
 export function parseForm(formKey: string, { base, draft, stored }: Form, accepted: Save['accepted']): Save | Obstacle {

@@ -98,6 +98,8 @@ export interface Undo {
   readonly change: Change;
   /** The item as the change left it. */
   readonly result: Item | null;
+  /** The change replaced another client's write, which the user's edit was not based on. */
+  readonly wasForced: boolean;
   /** A read has shown that another client has written the item since. */
   readonly isSuperseded: boolean;
   /** What would stop the undo, as of the last read. */

@@ -5,6 +5,7 @@ import type { Item } from '../store/reads.ts';
 import { isResultOf, operationsOf, resultOf } from './changes.ts';
 import {
   afterSave,
+  afterUndo,
   EMPTY_FORM,
   followStored,
   isEdited,
@@ -28,7 +29,7 @@ import {
   type State,
   type Step,
 } from './state.ts';
-import { isLock } from './versions.ts';
+import { conflictOf, fieldsIn, isLock } from './versions.ts';
 
 /**
  * The editing state machine. It does no I/O and reads no clock: the page passes in events, sends the requests that come
@@ -303,13 +304,17 @@ function showResult(state: State, intent: Intent, stored: Item | null): State {
   const form = { ...formOf(state, key), stored, unconfirmed: null };
   if (formKeyOf(intent) === NEW_ITEM) return update(update(state, NEW_ITEM, EMPTY_FORM), key, form);
   if (intent.kind === 'save' && stored) return update(state, key, afterSave(form, intent, stored));
-  return update(state, key, isEdited(form) ? form : withBase(form, stored));
+  if (!isEdited(form)) return update(state, key, withBase(form, stored));
+  return update(state, key, intent.kind === 'undo' ? afterUndo(form, intent, stored) : form);
 }
 
 /** A restored lock would have a token that its holder does not know, and a blind write replaced an unknown version. */
-function undoOf({ kind, key }: Intent, change: Change, result: Item | null): State['undo'] {
-  if (kind === 'break' || kind === 'undo' || change.isBlind) return null;
-  return { kind: 'undo', key, change, result, isSuperseded: false, obstacle: null };
+function undoOf(intent: Intent, change: Change, result: Item | null): State['undo'] {
+  if (intent.kind === 'break' || intent.kind === 'undo' || change.isBlind) return null;
+  const { key, before, fields } = change;
+  const wasForced =
+    before !== null && conflictOf(fields ? fieldsIn(fields) : ['value', 'flags'], intent.base, before) !== null;
+  return { kind: 'undo', key, change, result, wasForced, isSuperseded: false, obstacle: null };
 }
 
 function finish(state: State, intent: Intent, ending: Notice | null): Step {

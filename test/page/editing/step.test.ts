@@ -203,3 +203,54 @@ it('recreates an unedited item that another client has deleted', async () => {
   await run({ kind: 'save', accepted: scene.screen.form.conflict });
   expect(scene.stored()?.value).toBe('100');
 });
+
+it.each([
+  [{ value: { text: '1', notation: 'lf' } }, { value: { text: '2', notation: 'lf' } }],
+  [{ ttl: '60' }, { ttl: '90' }],
+  [{ flags: '1' }, { flags: '2' }],
+] as const)('does not take its own undo of %j for a conflict with a later edit', async (saved, later) => {
+  const { scene, run } = await open();
+  scene.dispatch({ kind: 'edit', draft: saved });
+  await run({ kind: 'save' });
+  scene.dispatch({ kind: 'edit', draft: later });
+  await run({ kind: 'undo' });
+  await run(await scene.poll());
+  expect(scene.screen.form).toMatchObject({ conflict: null, draft: later });
+  expect(await run({ kind: 'save' })).toMatch(/^Saved/);
+});
+
+it.each(['deletion', 'creation'])('does not take its own undo of a %s for a conflict', async (undone) => {
+  const { scene, run } = await open();
+  scene.dispatch({ kind: 'delete' });
+  await run({ kind: 'confirm' });
+  if (undone === 'creation') {
+    scene.type('created');
+    await run({ kind: 'save' });
+  }
+  scene.type('later');
+  await run({ kind: 'undo' });
+  expect(scene.screen.form.conflict).toBeNull();
+  await run({ kind: 'save' });
+  expect(scene.stored()?.value).toBe('later');
+});
+
+it("warns again if Undo has restored another client's value", async () => {
+  const { scene, run } = await open();
+  scene.type('mine');
+  await scene.writeAsOther({ op: 'set', value: 'theirs' });
+  await run({ kind: 'save', accepted: 'value' });
+  scene.type('later');
+  await run({ kind: 'undo' });
+  expect(await run({ kind: 'save' })).toMatch(/^Nothing was changed/);
+  expect(scene.stored()?.value).toBe('theirs');
+});
+
+it("still warns of another client's value after undoing a TTL", async () => {
+  const { scene, run } = await open();
+  scene.dispatch({ kind: 'edit', draft: { ttl: '60' } });
+  await run({ kind: 'save' });
+  scene.type('mine');
+  await scene.writeAsOther({ op: 'incr' });
+  expect(await run({ kind: 'undo' })).toMatch(/^Undid/);
+  expect(scene.screen.form.conflict).toBe('value');
+});
