@@ -17,6 +17,12 @@ export function Confirmation({ question, dispatch }: { question: Question; dispa
     return () => element.close();
   }, []);
   const cancel = () => dispatch({ kind: 'cancel' });
+  // The browser's Back works despite a modal dialog. Unlike `hashchange`, `popstate` comes before the next view is
+  // rendered, which could not take the focus from an open dialog.
+  useLayoutEffect(() => {
+    addEventListener('popstate', cancel);
+    return () => removeEventListener('popstate', cancel);
+  }, []);
   const { title, body, action } = wordingOf(question);
   // These questions come with a response. The others open on a click, so the user is expecting their button.
   const isUnexpected = question.kind === 'encoded' || (question.kind === 'delete' && question.isForced);
