@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Page, request } from 'playwright-core';
+import { type BrowserContextOptions, type Page, request } from 'playwright-core';
 import { expect, onTestFinished } from 'vitest';
 import { openTab } from '../support/browser.ts';
 import { createCluster, untilAllVote, untilHighestLevel } from '../support/cluster.ts';
@@ -70,10 +70,10 @@ export async function startDataSite(nodes: number) {
       return (await (await api.get(`/items?key=${encodedKey}`)).json()).items[0];
     },
     /** Opens an address relative to the data page, and answers the login prompt as `user`. */
-    async open(address: string, user: string | null = 'ops'): Promise<Page> {
+    async open(address: string, user: string | null = 'ops', device: BrowserContextOptions = {}): Promise<Page> {
       const login = user !== null && { httpCredentials: { username: user, password: passwordOf(user) } };
       const clientCertificates = address.startsWith(admin.origin) ? [admin] : [];
-      const page = await browser.newPage({ ignoreHTTPSErrors: true, clientCertificates, ...login });
+      const page = await browser.newPage({ ignoreHTTPSErrors: true, clientCertificates, ...login, ...device });
       page.setDefaultTimeout(60_000);
       const errors: string[] = [];
       page.on('pageerror', (error) => errors.push(String(error)));

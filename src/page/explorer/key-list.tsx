@@ -1,8 +1,8 @@
 import { bytesText } from '../../base/format.ts';
 import { type Bytes, keyText } from '../store/bytes.ts';
 import { ttlText } from '../store/formatting.ts';
-import type { Listing } from '../store/reads.ts';
 import { breadcrumbsOf, folderOf, linkTo, type Route } from '../store/route.ts';
+import type { Row } from '../store/rows.ts';
 
 const folderLink = (route: Route, prefix: Bytes) =>
   linkTo({ ...route, view: 'keys', key: '', match: '', prefix, pages: [] });
@@ -20,31 +20,34 @@ export function Breadcrumbs({ route }: { route: Route }) {
   );
 }
 
-export function KeyList({ route, listing: { folders, items } }: { route: Route; listing: Listing }) {
-  // The list is one tab stop, and the arrow keys move within it.
-  const tabStop = items.some(({ key }) => key === route.key) ? route.key : (folders[0] ?? items[0]?.key);
-  const rowProps = (key: Bytes) => ({ title: keyText(key), tabIndex: key === tabStop ? 0 : -1 });
+export function KeyList({ route, rows }: { route: Route; rows: readonly Row[] }) {
+  const isOpen = ({ kind, key }: Row) => kind === 'item' && key === route.key;
+  const linkOf = ({ kind, key }: Row) =>
+    kind === 'folder' ? folderLink(route, key) : linkTo({ ...route, view: 'keys', key });
   const nameOf = (key: Bytes) => keyText(key.slice(folderOf(route.prefix, route.separator).length) || key);
+  // The list is one tab stop, and the arrow keys move within it.
+  const tabStop = rows.find(isOpen) ?? rows[0];
   return (
     <ul class="rows">
-      {folders.map((prefix) => (
-        <li key={prefix}>
-          <a class="folder" href={folderLink(route, prefix)} {...rowProps(prefix)}>
-            <bdi>{nameOf(prefix)}</bdi> <small>folder</small>
-          </a>
-        </li>
-      ))}
-      {items.map(({ key, size, ttl }) => (
-        <li key={key}>
-          <a href={linkTo({ ...route, view: 'keys', key })} aria-current={key === route.key} {...rowProps(key)}>
-            <bdi>{nameOf(key)}</bdi>{' '}
-            <small>
-              {ttl !== null && `${ttlText(ttl)} left · `}
-              {bytesText(size)}
-            </small>
+      {rows.map((row) => (
+        <li key={row.key} data-absence={row.absence}>
+          <a
+            class={row.kind === 'folder' ? 'folder' : undefined}
+            {...(row.absence !== 'gone' && { href: linkOf(row) })}
+            title={keyText(row.key)}
+            tabIndex={row === tabStop ? 0 : -1}
+            aria-current={isOpen(row)}
+          >
+            <bdi>{nameOf(row.key)}</bdi> <small>{detailsOf(row)}</small>
           </a>
         </li>
       ))}
     </ul>
   );
+}
+
+function detailsOf(row: Row): string {
+  if (row.absence) return row.absence === 'gone' ? 'gone' : 'on the next page';
+  if (row.kind !== 'item') return row.kind;
+  return `${row.ttl === null ? '' : `${ttlText(row.ttl)} left · `}${bytesText(row.size)}`;
 }

@@ -23,7 +23,9 @@ function onKeyDown(event: KeyboardEvent): void {
     search?.select();
   }
   if (key !== 'ArrowDown' && key !== 'ArrowUp') return;
-  const row = rows[current ? rows.indexOf(current) + (key === 'ArrowDown' ? 1 : -1) : 0];
+  const ordered = current && key === 'ArrowUp' ? rows.reverse() : rows;
+  // A row that is gone has no address.
+  const row = ordered.slice(current ? ordered.indexOf(current) + 1 : 0).find(({ href }) => href !== '');
   if (row === undefined) return;
   event.preventDefault();
   row.focus();

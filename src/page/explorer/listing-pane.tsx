@@ -1,4 +1,5 @@
 import { useRef } from 'preact/hooks';
+import { formatCountWithNoun } from '../../base/format.ts';
 import { keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
 import {
@@ -6,18 +7,18 @@ import {
   isSearchTooLong,
   KEY_BYTES_MAX,
   type Listing,
-  nextPageStart,
   readListing,
-  rowCount,
   startListing,
 } from '../store/reads.ts';
 import { changeRoute, linkTo, type Route } from '../store/route.ts';
+import { type ShownRows, showRows } from '../store/rows.ts';
 import { Button } from './button.tsx';
 import { Breadcrumbs, KeyList } from './key-list.tsx';
 import { LockTable } from './lock-table.tsx';
 import { prefixesText } from './notices.tsx';
 import type { PageProps } from './props.ts';
 import { Toolbar } from './toolbar.tsx';
+import { useHeldRows } from './use-held-rows.ts';
 import { type Polled, usePoll } from './use-poll.ts';
 import { replaceRoute } from './use-route.ts';
 
@@ -31,27 +32,26 @@ export function useListing({ route, identity, send }: Omit<PageProps, 'view' | '
 
 export function ListingPane(props: PageProps & { polled: Polled<Listing>; title: string }) {
   const { route, polled, title } = props;
-  const listing = polled.last?.data ?? EMPTY_LISTING;
-  const isComplete = polled.last !== undefined && !polled.last.isPartial;
-  const rows = rowCount(listing);
+  const results = useRef<HTMLDivElement>(null);
+  const latest = showRows(polled.last?.data ?? EMPTY_LISTING, polled.last !== undefined && !polled.last.isPartial);
+  const shown = useHeldRows(latest, results);
+  const { rows, next, isComplete } = shown;
   const isLocks = route.view === 'locks';
   const hasPrevious = route.pages.length > 0;
-  const next = isComplete ? nextPageStart(listing) : null;
   // The buttons stay while a page loads, since one of them may have the focus.
   const hasPages = useRef(false);
   hasPages.current = hasPrevious || next !== null || (hasPages.current && !isComplete);
   const turnTo = (pages: Route['pages']) => replaceRoute({ ...route, pages });
   return (
     <section class="listing" aria-label={title}>
-      <Toolbar route={route} listing={listing} isComplete={isComplete} />
+      <Toolbar route={route} rows={rows} isComplete={isComplete} />
       <div class="summary">
         {!isLocks && <Breadcrumbs route={route} />}
-        <small>{polled.state === 'loading' && route.match ? 'Searching…' : rows > 0 && `${rows} shown`}</small>
+        <small>{polled.state === 'loading' && route.match ? 'Searching…' : <RowCount {...shown} />}</small>
       </div>
-      <div class="results">
-        {rows > 0 &&
-          (isLocks ? <LockTable {...props} locks={listing.locks} /> : <KeyList route={route} listing={listing} />)}
-        {rows === 0 && isComplete && (
+      <div ref={results} class="results">
+        {rows.length > 0 && (isLocks ? <LockTable {...props} rows={rows} /> : <KeyList route={route} rows={rows} />)}
+        {rows.length === 0 && isComplete && (
           <p class="note">{hasPrevious ? 'There are no more after the previous page.' : <NoRows {...props} />}</p>
         )}
       </div>
@@ -67,6 +67,14 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
       )}
     </section>
   );
+}
+
+function RowCount({ rows, waiting, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
+  const newRows = formatCountWithNoun(waiting, 'new row');
+  if (catchUp && (waiting > 0 || rows.some(({ absence }) => absence)))
+    return <Button onClick={catchUp}>{waiting > 0 ? `Show ${newRows}` : 'Update the list'}</Button>;
+  if (waiting > 0) return <strong>{newRows} waiting</strong>;
+  return <>{rows.length > 0 && `${rows.length} shown`}</>;
 }
 
 function NoRows({ route, identity }: PageProps) {

@@ -1,15 +1,16 @@
-import { countText } from '../../base/format.ts';
+import { countText, UNKNOWN_PLACEHOLDER } from '../../base/format.ts';
 import { keyText } from '../store/bytes.ts';
 import { ttlText } from '../store/formatting.ts';
 import { covers } from '../store/identity.ts';
-import type { Lock } from '../store/reads.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
+import type { Row } from '../store/rows.ts';
 import { Button } from './button.tsx';
 import type { PageProps } from './props.ts';
 
 const COLUMNS = ['Lock', 'Holder', 'Waiters', 'Expires in', 'Token'];
+const ABSENCE_TEXTS = { gone: 'Gone: no longer held', onNextPage: 'On the next page' };
 
-export function LockTable({ route, identity, view, dispatch, locks }: PageProps & { locks: readonly Lock[] }) {
+export function LockTable({ rows, ...props }: PageProps & { rows: readonly Row[] }) {
   return (
     <table>
       <thead>
@@ -22,26 +23,40 @@ export function LockTable({ route, identity, view, dispatch, locks }: PageProps 
           <td />
         </tr>
       </thead>
-      <tbody>
-        {locks.map((lock) => (
-          <tr key={lock.key}>
-            <th scope="row">
-              <a href={linkTo(routeOfKey(route, lock.key))}>{keyText(lock.key)}</a>
-            </th>
-            <td class="holder">{keyText(lock.label) || <small>No label</small>}</td>
-            <td data-label="Waiters">{countText(lock.waiters)}</td>
-            <td data-label="Expires in">{ttlText(lock.ttl)}</td>
-            <td data-label="Token">{lock.token}</td>
-            <td>
-              {covers(identity.grants.write, lock.key) && (
-                <Button class="danger" disabled={view.isBusy} onClick={() => dispatch({ kind: 'break', ...lock })}>
-                  Break
-                </Button>
-              )}
-            </td>
-          </tr>
-        ))}
-      </tbody>
+      <tbody>{rows.map((row) => row.kind === 'lock' && <LockRow key={row.key} {...props} lock={row} />)}</tbody>
     </table>
+  );
+}
+
+/** An absent lock keeps its cells and its button, so that the row keeps its height and the focus. */
+function LockRow({ route, identity, view, dispatch, lock }: PageProps & { lock: Row & { kind: 'lock' } }) {
+  const { key, label, token, absence } = lock;
+  const holder = keyText(label);
+  const ifListed = (text: string) => (absence ? UNKNOWN_PLACEHOLDER : text);
+  return (
+    <tr data-absence={absence}>
+      <th scope="row">
+        <a {...(absence !== 'gone' && { href: linkTo(routeOfKey(route, key)) })} tabIndex={0}>
+          {keyText(key)}
+        </a>
+      </th>
+      <td class="holder" title={absence ? undefined : holder}>
+        {absence ? ABSENCE_TEXTS[absence] : holder || <small>No label</small>}
+      </td>
+      <td data-label="Waiters">{ifListed(countText(lock.waiters))}</td>
+      <td data-label="Expires in">{ifListed(ttlText(lock.ttl))}</td>
+      <td data-label="Token">{ifListed(token)}</td>
+      <td>
+        {covers(identity.grants.write, key) && (
+          <Button
+            class="danger"
+            disabled={view.isBusy || absence !== undefined}
+            onClick={() => dispatch({ kind: 'break', key, label, token })}
+          >
+            Break
+          </Button>
+        )}
+      </td>
+    </tr>
   );
 }

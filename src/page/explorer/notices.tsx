@@ -19,7 +19,7 @@ interface ProblemProps {
 export function ReadProblem({ polled: { state, why, last }, retry, readable = [] }: ProblemProps) {
   if (state === 'live' || state === 'loading') return null;
   return (
-    <div class="problem" role="alert">
+    <div class="problem" role="alert" data-state={state}>
       {last && <strong>This data is from {timeText(last.atMs)}, and may be out of date.</strong>}
       {state === 'denied' && (
         <strong>You do not have access. {readable[0] && `You can read keys under ${prefixesText(readable)}.`}</strong>

@@ -1,13 +1,13 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { Listing } from '../store/reads.ts';
 import { changeRoute, linkTo, type Route, routeOfSearch, SEPARATORS, searchTextOf } from '../store/route.ts';
+import type { Row } from '../store/rows.ts';
 import { Button } from './button.tsx';
 import { currentRoute, replaceRoute, useUserNavigation } from './use-route.ts';
 
 /** Avoids a listing for every keystroke. */
 const TYPING_PAUSE_MS = 150;
 
-export function Toolbar({ route, listing, isComplete }: { route: Route; listing: Listing; isComplete: boolean }) {
+export function Toolbar({ route, rows, isComplete }: { route: Route; rows: readonly Row[]; isComplete: boolean }) {
   const [typed, setTyped] = useState('');
   const timer = useRef(0);
   const field = useRef<HTMLInputElement>(null);
@@ -23,13 +23,14 @@ export function Toolbar({ route, listing, isComplete }: { route: Route; listing:
     searched.current = null;
   }, [current]);
   useLayoutEffect(() => {
-    const [[item], [prefix]] = [listing.items, listing.folders];
-    if (entered !== current || !(item || isComplete)) return;
+    const firstKeyOf = (kind: Row['kind']) => rows.find((row) => row.kind === kind && row.absence !== 'gone')?.key;
+    const [key, prefix] = [firstKeyOf('item'), firstKeyOf('folder')];
+    if (entered !== current || !(key || isComplete)) return;
     setEntered(null);
-    if (item) {
+    if (key) {
       // The item takes the focus only if the list does not have it.
       field.current?.blur();
-      location.hash = linkTo({ ...route, view: 'keys', key: item.key });
+      location.hash = linkTo({ ...route, view: 'keys', key });
     } else if (prefix) location.hash = linkTo(changeRoute(route, { prefix }));
   });
   // A search that has not taken effect yet would undo what the user has done since.

@@ -39,7 +39,7 @@ export interface Listing {
 
 export const EMPTY_LISTING: Listing = { folders: [], items: [], locks: [], next: [] };
 
-export const rowCount = ({ folders, items, locks }: Listing): number => folders.length + items.length + locks.length;
+const rowCount = ({ folders, items, locks }: Listing): number => folders.length + items.length + locks.length;
 
 type Encoded<Name extends string> = Partial<Record<Name | `${Name}Base64`, string>>;
 type ListedItem = Metadata & Encoded<'key' | 'value'>;
