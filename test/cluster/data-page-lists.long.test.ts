@@ -139,7 +139,8 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
       await change(['a']);
       await untilPolled(page);
       expect(await rowsOf(page).last().textContent()).toBe('n199 on the next page');
-      await rowsOf(page).last().click();
+      await page.mouse.down();
+      await page.mouse.up();
       expect(await fragmentOf(page)).toBe(`#key=${prefix}n199`);
     });
   });

@@ -69,9 +69,9 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
   );
 }
 
-function RowCount({ rows, waiting, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
+function RowCount({ rows, waiting, isOutdated, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
   const newRows = formatCountWithNoun(waiting, 'new row');
-  if (catchUp && (waiting > 0 || rows.some(({ absence }) => absence)))
+  if (catchUp && isOutdated)
     return <Button onClick={catchUp}>{waiting > 0 ? `Show ${newRows}` : 'Update the list'}</Button>;
   if (waiting > 0) return <strong>{newRows} waiting</strong>;
   return <>{rows.length > 0 && `${rows.length} shown`}</>;

@@ -17,6 +17,8 @@ export interface ShownRows {
   readonly rows: readonly Row[];
   /** How many rows of the latest listing are not shown. */
   readonly waiting: number;
+  /** Whether catching up would add or remove a row, or the next page. */
+  readonly isOutdated: boolean;
   /** The key at which the next page starts, or null if none is known. */
   readonly next: Bytes | null;
   /** False while the first listing is still being read. */
@@ -29,7 +31,7 @@ export function showRows(listing: Listing, isComplete: boolean): ShownRows {
     ...listing.items.map(({ key, size, ttl }): Row => ({ kind: 'item', key, size, ttl })),
     ...listing.locks.map((lock): Row => ({ kind: 'lock', ...lock })),
   ];
-  return { rows, waiting: 0, next: isComplete ? nextPageStart(listing) : null, isComplete };
+  return { rows, waiting: 0, isOutdated: false, next: isComplete ? nextPageStart(listing) : null, isComplete };
 }
 
 /** Updates the values of the rows on screen, without moving any of them. */
@@ -42,8 +44,11 @@ export function holdRows(shown: ShownRows, latest: ShownRows): ShownRows {
   });
   // The rest of a slow search is what the user has asked for, and moves nothing if it goes at the end.
   if (!shown.isComplete) return { ...latest, rows: [...rows, ...unshown.values()] };
-  // After deletions, the latest page ends later. Continuing from there would skip rows that were never shown.
-  return { rows, waiting: unshown.size, next: shown.next ?? latest.next, isComplete: true };
+  // The end of the page is held too. A later one would skip rows that were never shown, and the buttons for a new
+  // second page would cover the last row.
+  const isOutdated =
+    unshown.size > 0 || rows.some(({ absence }) => absence) || (shown.next === null && latest.next !== null);
+  return { ...shown, rows, waiting: unshown.size, isOutdated };
 }
 
 /** New rows push others off a full page, which says nothing about whether those still exist. */

@@ -29,3 +29,7 @@ it('tells rows that are gone from those on the next page, which may start inside
   const held = holdRows(listed(['b:', 'c', 'd:', 'e']), listed(['a'], { from: 'd:1' }));
   expect(namesOf(held)).toEqual(['b: gone', 'd: onNextPage', 'c gone', 'e onNextPage']);
 });
+
+it('offers to catch up when a full page gets a successor, although no row has changed', () => {
+  expect(holdRows(listed(['a']), listed(['a'], { from: 'b' }))).toMatchObject({ next: null, isOutdated: true });
+});
