@@ -47,7 +47,10 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
       <Toolbar route={route} rows={rows} isComplete={isComplete} />
       <div class="summary">
         {!isLocks && <Breadcrumbs route={route} />}
-        <small>{polled.state === 'loading' && route.match ? 'Searching…' : <RowCount {...shown} />}</small>
+        <small>
+          {polled.state === 'loading' && route.match ? 'Searching…' : rows.length > 0 && `${rows.length} shown`}
+        </small>
+        <WaitingRows {...shown} />
       </div>
       <div ref={results} class="results">
         {rows.length > 0 && (isLocks ? <LockTable {...props} rows={rows} /> : <KeyList route={route} rows={rows} />)}
@@ -69,12 +72,11 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
   );
 }
 
-function RowCount({ rows, waiting, isOutdated, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
+function WaitingRows({ waiting, isOutdated, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
   const newRows = formatCountWithNoun(waiting, 'new row');
   if (catchUp && isOutdated)
     return <Button onClick={catchUp}>{waiting > 0 ? `Show ${newRows}` : 'Update the list'}</Button>;
-  if (waiting > 0) return <strong>{newRows} waiting</strong>;
-  return <>{rows.length > 0 && `${rows.length} shown`}</>;
+  return waiting > 0 ? <strong>{newRows} waiting</strong> : null;
 }
 
 function NoRows({ route, identity }: PageProps) {
