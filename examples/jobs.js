@@ -4,20 +4,20 @@
 // stores its results, so those writes commit exactly once. Anything else that a job does, such as sending email, can
 // repeat.
 //
-//   jobs:<queue>:todo:<partition>:<id>   a job that is waiting or running
-//   jobs:<queue>:dead:<partition>:<id>   a job that has used up its attempts
-//   job-locks:<queue>:<partition>        the lock of the worker that runs the partition's jobs
-//   job-workers:<queue>:<id>             a running worker
+//   jobs:<queue>:todo:<digit>:<id>             a job that is waiting or running
+//   jobs:<queue>:dead:<digit>:<id>             a job that has used up its attempts
+//   job-locks:<queue>:slots:<worker>:<n>       the lock of a slot. A worker has one slot for each job that it can run
+//   job-locks:<queue>:slots:<worker>:<n>:job   the slot: the key of its job, or empty while it is free
 //
-// Give `jobs:` a storage quota, and keep the other two prefixes outside it. If jobs filled the whole store, it would
-// reject the workers' locks, and the queue would never drain.
+// Give `jobs:` a storage quota, and keep `job-locks:` outside it. If jobs filled the whole store, it would reject the
+// workers' locks, and the queue would never drain.
 import { randomInt, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hold, keyPart, lead, parseJson, stringifyJson } from 'raftkv';
+import { inspect } from 'node:util';
+import { keyPart, lead, parseJson, RaftkvError, stringifyJson } from 'raftkv';
 
-/** @import { Fenced, RaftkvClient, TransactionContext as Transaction } from 'raftkv' */
-/** @typedef {Fenced<RaftkvClient>['transact']} Transact */
+/** @import { Fenced, RaftkvClient, Subscription, TransactionContext as Transaction } from 'raftkv' */
 /** @typedef {{ attempts: number, dueMs: number, json: string }} StoredJob */
 /** @typedef {{ id: string, attempt: number, signal: AbortSignal }} Attempt */
 /**
@@ -25,17 +25,13 @@ import { hold, keyPart, lead, parseJson, stringifyJson } from 'raftkv';
  * @typedef {(transaction: Transaction, job: Attempt & { data: Data }) => unknown} Handler
  */
 /** @typedef {typeof DEFAULTS & { store: RaftkvClient, queue: string, handler: Handler<any> }} Worker */
+/** @typedef {Worker & Fenced<RaftkvClient> & { slot: string, scheduler: ReturnType<typeof startScheduler> }} Runner */
 
 /** Names the holder of a lock in `raftkv cli locks` and on the data page. */
 const LABEL = `${hostname()} pid ${process.pid}`;
 
-/**
- * How many workers can share a queue. Workers lock whole partitions, because most claims would conflict if they raced
- * for the oldest job. Stored keys contain the partition, and a worker never sees a job in a partition that it does not
- * know. So raise this in every worker before any producer, and lower it only while the queue is empty. To run more jobs
- * at once, use `jobsPerPartition` instead.
- */
-const PARTITIONS = 8;
+/** How often a worker looks for slots that are abandoned, stalled or missing. */
+const REPAIR_INTERVAL_MS = 1000;
 /** How long a worker waits after a request to the cluster has failed. */
 const ERROR_PAUSE_MS = 1000;
 /** Keeps the doubling retry delay useful. */
@@ -46,15 +42,14 @@ const TIMER_MS_MAX = 60_000;
 const DELAY_MS_MAX = 1e14;
 
 const DEFAULTS = {
-  /** How many jobs run at once in each of the worker's partitions. You can change it at any time. */
-  jobsPerPartition: 1,
-  /** At most 999. */
+  /** How many jobs this worker runs at once. */
+  concurrency: 8,
   attemptsMax: 8,
   /** The time from the start of the first attempt to the second, at least. It doubles with each attempt. */
   retryDelayMs: 5000,
-  /** An attempt fails after this long, so that a job that hangs does not block its partition. */
+  /** An attempt fails after this long, so that a job that hangs does not block its slot, even if it still runs. */
   timeoutMs: 60_000,
-  /** How long a crashed or frozen worker keeps its partitions. */
+  /** How long a crashed or frozen worker keeps its jobs. */
   ttlSeconds: 10,
   /**
    * `job` is undefined for errors of the worker itself, which it also retries.
@@ -62,6 +57,14 @@ const DEFAULTS = {
    */
   onError: (error, job) => console.error(job ? `job ${job.id}, attempt ${job.attempt}:` : 'job worker:', error),
 };
+const RANGES = new Map([
+  ['concurrency', { min: 1, max: 1000 }],
+  ['attemptsMax', { min: 1, max: 999 }],
+  ['retryDelayMs', { min: 0, max: DELAY_MS_MAX }],
+  // A longer timer would fire at once.
+  ['timeoutMs', { min: 1, max: 2 ** 31 - 1 }],
+  ['ttlSeconds', { min: 1, max: 2 ** 31 - 1 }],
+]);
 
 /** @param {string} queue */
 const todoPrefix = (queue) => `jobs:${keyPart(queue)}:todo:`;
@@ -69,6 +72,10 @@ const todoPrefix = (queue) => `jobs:${keyPart(queue)}:todo:`;
 const deadPrefix = (queue) => `jobs:${keyPart(queue)}:dead:`;
 /** @param {string} key */
 const idOf = (key) => key.slice(key.lastIndexOf(':') + 1);
+/** @param {string} slot */
+const lockOf = (slot) => slot.replace(/:job$/, '');
+/** @param {string} slot */
+const ownerOf = (slot) => slot.replace(/:\d+:job$/, '');
 /**
  * Like `sleep`, but resolves when it is aborted.
  * @param {number} ms
@@ -108,7 +115,8 @@ export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
   // A job without a delay must not wait for a worker whose clock is behind.
   const dueMs = delayMs > 0 ? Date.now() + delayMs : 0;
   const job = { attempts: 0, dueMs, json: stringifyJson(data ?? null) };
-  transaction.set(`${todoPrefix(queue)}${randomInt(PARTITIONS)}:${id}`, encode(job));
+  // Only the workers of raftkv 4.0.0 and earlier need the digit, by which they divide the jobs among themselves.
+  transaction.set(`${todoPrefix(queue)}${randomInt(8)}:${id}`, encode(job));
   return id;
 }
 
@@ -142,207 +150,276 @@ export async function revive(store, queue, { key }) {
 }
 
 /**
- * Runs a share of the queue's jobs with `handler(transaction, { id, data, attempt, signal })`. The job's `signal`
- * aborts at its timeout. After `options.signal` aborts, resolves once the running jobs have finished and the partitions
- * are released.
+ * Runs up to `concurrency` jobs at once with `handler(transaction, { id, data, attempt, signal })`. The job's `signal`
+ * aborts at its timeout. After `options.signal` aborts, resolves once the running jobs have finished.
  * @template [Data=any]
  * @param {RaftkvClient} store
  * @param {string} queue
  * @param {Partial<typeof DEFAULTS> & { signal?: AbortSignal }} options
  * @param {Handler<Data>} handler
  */
-export async function work(store, queue, options, handler) {
+export async function work(store, queue, { signal = store.closeSignal, ...options }, handler) {
   const worker = { ...DEFAULTS, ...options, store, queue, handler };
-  if (!(worker.attemptsMax >= 1 && worker.attemptsMax <= 999))
-    throw new RangeError('attemptsMax must be from 1 to 999');
-  if (!(Number.isInteger(worker.jobsPerPartition) && worker.jobsPerPartition >= 1))
-    throw new RangeError('jobsPerPartition must be a whole number of at least 1');
+  checkOptions(options);
+  if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
   const failed = new AbortController();
-  const stopped = AbortSignal.any([failed.signal, options.signal ?? store.closeSignal]);
-  const prefix = `job-workers:${keyPart(queue)}:`;
-  const self = prefix + randomUUID();
-  const registration = await hold(store, self, '', { ttlSeconds: worker.ttlSeconds });
-  /** The partitions that are assigned to this worker, each with the controller that gives it up. */
-  const assigned = new Map();
-  const running = new Set();
-
-  /** @param {number} partition */
-  function start(partition) {
-    const controller = new AbortController();
-    assigned.set(partition, controller);
-    const run = runPartition(worker, partition, controller.signal)
-      .catch((error) => failed.abort(error))
-      .finally(() => running.delete(run));
-    running.add(run);
-  }
-
-  /** @param {number} partition */
-  function stop(partition) {
-    assigned.get(partition)?.abort();
-    assigned.delete(partition);
-  }
-
+  const stopped = AbortSignal.any([failed.signal, signal, store.closeSignal]);
+  const slotsPrefix = `job-locks:${keyPart(queue)}:slots:`;
+  const self = slotsPrefix + randomUUID();
+  const election = { ttlSeconds: worker.ttlSeconds, value: LABEL, signal: stopped };
+  /** @param {unknown} error */
+  const fail = (error) => stopped.aborted || failed.abort(error);
   try {
-    // Every worker deals the partitions out in the same way. While their lists differ, the locks decide.
-    const workers = await store.follow(prefix, { signal: stopped });
-    for await (const _changes of workers) {
-      const keys = [...workers.items.keys()].sort();
-      for (let partition = 0; partition < PARTITIONS; partition++) {
-        if (keys[partition % keys.length] !== self) stop(partition);
-        else if (!assigned.has(partition)) start(partition);
-      }
-    }
+    const jobs = await followWhenReachable(worker, todoPrefix(queue), stopped);
+    const slots = await followWhenReachable(worker, slotsPrefix, stopped);
+    const scheduler = startScheduler(worker, self, jobs, slots);
+    const slotRuns = Array.from({ length: worker.concurrency }, (_, n) =>
+      lead(store, `${self}:${n}`, election, ({ transact, signal }) =>
+        runSlot({ ...worker, slot: `${self}:${n}:job`, scheduler, transact }, signal),
+      ),
+    );
+    await Promise.all([scheduler.ended, ...slotRuns].map((run) => run.catch(fail)));
   } catch (error) {
-    if (!stopped.aborted) throw error;
-  } finally {
-    for (const partition of assigned.keys()) stop(partition);
-    // If the release fails, the registration expires.
-    await Promise.allSettled([registration.release(), ...running]);
+    fail(error);
   }
   failed.signal.throwIfAborted();
 }
 
-/**
- * Runs the partition's jobs whenever this worker holds its lock.
- * @param {Worker} worker
- * @param {number} partition
- * @param {AbortSignal} unassigned
- */
-async function runPartition(worker, partition, unassigned) {
-  const { store, queue, ttlSeconds, onError } = worker;
-  const lockKey = `job-locks:${keyPart(queue)}:${partition}`;
-  await lead(store, lockKey, { ttlSeconds, value: LABEL, signal: unassigned }, async ({ transact, signal }) => {
-    while (!signal.aborted) {
-      try {
-        await runDueJobs(worker, transact, `${todoPrefix(queue)}${partition}:`, signal);
-      } catch (error) {
-        if (!signal.aborted) onError(error);
-        await pause(ERROR_PAUSE_MS, signal);
-      }
+/** @param {Record<string, any>} options */
+function checkOptions(options) {
+  for (const [name, value] of Object.entries(options)) {
+    const range = RANGES.get(name);
+    if (name === 'onError') {
+      if (typeof value !== 'function') throw new TypeError('onError must be a function');
+    } else if (range === undefined) {
+      throw new TypeError(`${name} is not an option. Use ${Object.keys(DEFAULTS).join(', ')} or signal`);
+    } else if (!(Number.isInteger(value) && value >= range.min && value <= range.max)) {
+      throw new RangeError(`${name} must be a whole number from ${range.min} to ${range.max}, not ${inspect(value)}`);
     }
-  });
+  }
 }
 
 /**
- * Returns 0 or less if the job is to be run or given up now.
  * @param {Worker} worker
- * @param {StoredJob} job
- */
-function waitMsOf(worker, job) {
-  return job.attempts < worker.attemptsMax ? job.dueMs - Date.now() : 0;
-}
-
-/**
- * Runs the jobs under `prefix` as they become due, until `signal` aborts. It reads a mirror, and so never polls. It
- * looks at a job only when the job changes or its timer fires, so the jobs that wait do not slow down the others.
- * @param {Worker} worker
- * @param {Transact} transact
  * @param {string} prefix
  * @param {AbortSignal} signal
  */
-async function runDueJobs(worker, transact, prefix, signal) {
-  const failed = new AbortController();
-  const stopped = AbortSignal.any([signal, failed.signal]);
-  const mirror = await worker.store.follow(prefix, { signal: stopped });
-  // Each job is in one of these three.
-  /** @type {Map<string, NodeJS.Timeout>} */
-  const delayed = new Map();
-  /** @type {Set<string>} */
-  const due = new Set();
-  /** @type {Map<string, Promise<void>>} */
-  const running = new Map();
-  // A new iterator for each job would have to step over the gaps that the earlier jobs have left in the set.
-  const oldestDue = due.values();
-
-  /** @param {string} key */
-  function schedule(key) {
-    clearTimeout(delayed.get(key));
-    delayed.delete(key);
-    due.delete(key);
-    const item = mirror.items.get(key);
-    if (item !== undefined && !running.has(key)) {
-      const waitMs = waitMsOf(worker, decode(item.value));
-      if (waitMs > 0) delayed.set(key, setTimeout(schedule, Math.min(waitMs, TIMER_MS_MAX), key));
-      else due.add(key);
-    }
-    while (due.size > 0 && running.size < worker.jobsPerPartition && !stopped.aborted) {
-      const next = /** @type {string} */ (oldestDue.next().value);
-      due.delete(next);
-      running.set(
-        next,
-        run(next).catch((error) => failed.abort(error)),
-      );
-    }
-  }
-
-  /** @param {string} key */
-  async function run(key) {
+async function followWhenReachable(worker, prefix, signal) {
+  while (true) {
     try {
-      await runJob(worker, transact, key);
-      // Without this, a mirror that lags would offer a finished job again and again.
-      if (mirror.items.has(key)) await mirror.current();
+      return await worker.store.follow(prefix, { signal });
     } catch (error) {
-      if (!stopped.aborted) worker.onError(error);
-      await pause(ERROR_PAUSE_MS, stopped);
+      if (signal.aborted || !(error instanceof RaftkvError && error.code === 'NOT_DONE')) throw error;
+      worker.onError(error);
+      await pause(ERROR_PAUSE_MS, signal);
     }
-    running.delete(key);
-    schedule(key);
   }
+}
 
-  try {
-    for await (const changes of mirror) for (const key of [...changes.keys()].sort()) schedule(key);
-    failed.signal.throwIfAborted();
-  } finally {
-    failed.abort();
-    await Promise.all(running.values());
-    for (const timer of delayed.values()) clearTimeout(timer);
+/**
+ * Runs one job after another while the slot's lock is held.
+ * @param {Runner} runner
+ * @param {AbortSignal} signal
+ */
+async function runSlot(runner, signal) {
+  const { store, slot, scheduler, onError } = runner;
+  signal.addEventListener('abort', () => scheduler.wake(slot, null));
+  while (!signal.aborted) {
+    try {
+      await store.set(slot, '', { signal });
+      // A job that completes frees the slot in its own transaction. Anything else needs the write above.
+      while (!signal.aborted) {
+        const key = await scheduler.nextJob(slot);
+        const job = key && (await claim(runner, key));
+        if (!job || !(await complete(runner, key, job))) break;
+      }
+      // Without this, a mirror that lags would offer a finished job again and again.
+      await scheduler.jobs.current();
+    } catch (error) {
+      if (!signal.aborted) onError(error);
+      await pause(ERROR_PAUSE_MS, signal);
+    }
   }
+  // If this fails, another worker deletes the slot.
+  await store.delete(slot, { signal: AbortSignal.timeout(ERROR_PAUSE_MS) }).catch(() => {});
 }
 
 /**
  * Counts an attempt and schedules the next one before the job runs. A job that crashes its worker would otherwise
  * repeat forever. Returns null if the job must not run.
- * @param {Worker} worker
- * @param {Transact} transact
+ * @param {Runner} runner
  * @param {string} key
  */
-function recordAttempt(worker, transact, key) {
+function claim({ queue, attemptsMax, retryDelayMs, slot, scheduler, transact }, key) {
   return transact(async (transaction) => {
     const value = await transaction.get(key);
     const job = value === null ? null : decode(value);
-    if (job === null || waitMsOf(worker, job) > 0) return null;
-    if (job.attempts >= worker.attemptsMax) {
+    if (job === null || waitMsOf(job, attemptsMax) > 0) return null;
+    if (job.attempts > 0 && (await scheduler.isRunning(key))) return null;
+    if (job.attempts >= attemptsMax) {
       transaction.delete(key);
-      transaction.set(deadPrefix(worker.queue) + key.slice(todoPrefix(worker.queue).length), encode(job));
+      transaction.set(deadPrefix(queue) + key.slice(todoPrefix(queue).length), encode(job));
       return null;
     }
     // The jitter separates a job that crashes its worker from the jobs that happened to run beside it.
-    const delayMs = Math.min(worker.retryDelayMs * 2 ** job.attempts, RETRY_DELAY_MS_MAX) * (1 + Math.random());
+    const delayMs = Math.min(retryDelayMs * 2 ** job.attempts, RETRY_DELAY_MS_MAX) * (1 + Math.random());
     const attempted = { ...job, attempts: job.attempts + 1, dueMs: Date.now() + delayMs };
     transaction.set(key, encode(attempted));
+    transaction.set(slot, key);
     return attempted;
   });
 }
 
 /**
- * `transact` is the leadership's, which commits only while the partition's lock is held. A worker that was frozen in the
- * middle of a job therefore cannot complete it.
- * @param {Worker} worker
- * @param {Transact} transact
+ * Runs the handler, and returns whether its transaction has committed. `transact` commits only while the slot's lock is
+ * held, so a worker that was frozen in the middle of a job cannot complete it.
+ * @param {Runner} runner
  * @param {string} key
+ * @param {StoredJob} job
  */
-async function runJob(worker, transact, key) {
-  const recorded = await recordAttempt(worker, transact, key);
-  if (recorded === null) return;
-  const job = { id: idOf(key), attempt: recorded.attempts, signal: AbortSignal.timeout(worker.timeoutMs) };
+function complete({ handler, timeoutMs, onError, slot, transact }, key, { attempts, json }) {
+  const job = { id: idOf(key), attempt: attempts, signal: AbortSignal.timeout(timeoutMs) };
   /** @param {Transaction} transaction */
-  const complete = async (transaction) => {
-    if ((await transaction.get(key)) === null) return;
+  const run = async (transaction) => {
+    transaction.set(slot, '');
+    if ((await transaction.get(key)) === null) return true;
     transaction.delete(key);
-    await worker.handler(transaction, { ...job, data: parseJson(recorded.json) });
+    await handler(transaction, { ...job, data: parseJson(json) });
+    return true;
   };
-  // A failure needs no write, because the retry is already scheduled.
-  await transact(complete, { signal: job.signal }).catch((error) => {
-    if (error?.code !== 'LOCK_LOST') worker.onError(error, job);
+  // After a failure, the retry is already scheduled.
+  return transact(run, { signal: job.signal }).catch((error) => {
+    if (error?.code !== 'LOCK_LOST') onError(error, job);
+    return false;
   });
+}
+
+/**
+ * Returns 0 or less if the job is to be run or given up now.
+ * @param {StoredJob} job
+ * @param {number} attemptsMax
+ */
+const waitMsOf = (job, attemptsMax) => (job.attempts < attemptsMax ? job.dueMs - Date.now() : 0);
+
+/**
+ * Calls `update` for each change, in an order that is the same in every worker, however the mirror batches them.
+ * @param {Subscription} mirror
+ * @param {(key: string) => void} update
+ */
+async function forEachChange(mirror, update) {
+  for await (const changes of mirror) {
+    const writes = Array.from(changes, ([key, item]) => ({ key, unique: BigInt(item?.unique ?? 0) }));
+    writes.sort((a, b) => Number(a.unique - b.unique) || (a.key < b.key ? -1 : 1));
+    for (const { key } of writes) update(key);
+  }
+}
+
+/**
+ * Chooses the jobs of one worker, from mirrors of all jobs and all slots. If free slots raced for the oldest job, most
+ * claims would conflict. So every worker pairs the first free slot with the first due job, the second with the second,
+ * and so on, and claims only the jobs of its own slots. If two workers disagree, one of their claims just fails.
+ * @param {Worker} worker
+ * @param {string} self
+ * @param {Subscription} jobs
+ * @param {Subscription} slots
+ */
+function startScheduler({ store, attemptsMax }, self, jobs, slots) {
+  const delayed = new Map(); // the timer of each job that is not due, so that such jobs slow nothing down
+  const due = new Set(); // oldest first. A job can still be running when its retry is due
+  const free = new Set(); // the free slots of all workers, longest free first
+  const busy = new Map(); // the job of each other slot
+  const waiting = new Map(); // for each free slot of this worker, the function that resolves its `nextJob`
+  let late = new Set(); // the slots that had a job to claim at the last repair, and have not changed since
+  let isAssigning = false;
+
+  /** @param {string} key */
+  function updateJob(key) {
+    clearTimeout(delayed.get(key));
+    delayed.delete(key);
+    due.delete(key);
+    const item = jobs.items.get(key);
+    if (item === undefined) return;
+    const waitMs = waitMsOf(decode(item.value), attemptsMax);
+    if (waitMs > 0) delayed.set(key, setTimeout(updateJob, Math.min(waitMs, TIMER_MS_MAX), key));
+    else due.add(key);
+    assignSoon();
+  }
+
+  /** @param {string} slot */
+  function updateSlot(slot) {
+    if (!slot.endsWith(':job')) return;
+    for (const collection of [free, busy, late]) collection.delete(slot);
+    const key = slots.items.get(slot)?.value.toString();
+    if (key === '') free.add(slot);
+    else if (key !== undefined) busy.set(slot, key);
+    assignSoon();
+  }
+
+  /** Returns the job of each free slot that gets one. */
+  function pair() {
+    const pairs = new Map();
+    const running = new Set(busy.values());
+    const freeSlots = free.values();
+    for (const key of due) {
+      if (pairs.size === free.size) break;
+      if (!running.has(key)) pairs.set(freeSlots.next().value, key);
+    }
+    return pairs;
+  }
+
+  /** Lets both mirrors apply a transaction first, or the pairs would shift. */
+  function assignSoon() {
+    if (!isAssigning) setImmediate(assign);
+    isAssigning = true;
+  }
+
+  function assign() {
+    isAssigning = false;
+    if (waiting.size === 0) return;
+    for (const [slot, key] of pair()) {
+      if (!wake(slot, key)) continue;
+      free.delete(slot);
+      busy.set(slot, key);
+      // A job whose claim keeps failing must not block the jobs after it.
+      if (due.delete(key)) due.add(key);
+    }
+  }
+
+  /** @type {(slot: string, key: string | null) => boolean} Returns whether the slot was waiting. */
+  function wake(slot, key) {
+    waiting.get(slot)?.(key);
+    return waiting.delete(slot);
+  }
+
+  function repair() {
+    // Deleting the slot of a crashed worker releases its job. If that fails, the next repair tries again.
+    for (const [slot, { unique }] of slots.items)
+      if (!slots.items.has(lockOf(slot))) store.delete(slot, unique).catch(() => {});
+    // A worker can hold its locks and claim nothing, as when it is frozen or may not read the jobs. Pair without it.
+    const stalled = new Set([...late].map(ownerOf).filter((owner) => owner !== self));
+    for (const slot of free) if (stalled.has(ownerOf(slot))) free.delete(slot);
+    late = new Set(pair().keys());
+    // A slot that someone has deleted would never get a job.
+    for (const slot of waiting.keys()) if (!free.has(slot)) wake(slot, null);
+    assignSoon();
+  }
+
+  const repairs = setInterval(repair, REPAIR_INTERVAL_MS);
+  return {
+    jobs,
+    wake,
+    ended: Promise.all([forEachChange(jobs, updateJob), forEachChange(slots, updateSlot)]).finally(() => {
+      for (const timer of [repairs, ...delayed.values()]) clearTimeout(timer);
+    }),
+    /** @type {(slot: string) => Promise<string | null>} The job's key, or null if the slot must be stored again. */
+    nextJob(slot) {
+      assignSoon();
+      return new Promise((resolve) => waiting.set(slot, resolve));
+    },
+    /** @param {string} key */
+    async isRunning(key) {
+      await slots.current(); // the mirror may not show the slot of the job's last attempt yet
+      return [...slots.items.values()].some(({ value }) => value.toString() === key);
+    },
+  };
 }
