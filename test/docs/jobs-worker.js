@@ -1,14 +1,15 @@
-// A worker process for jobs.long.test.ts. Its arguments are the period of the cron job and the nodes' addresses.
+// A worker process for jobs.long.test.ts. Its arguments are the URL of a jobs.js, the period of the cron job and the
+// nodes' addresses.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, runEveryPeriod } from 'raftkv';
-import { work } from '../../examples/jobs.js';
 
-const [, , periodMs, ...nodes] = process.argv;
+const [, , exampleUrl, periodMs, ...nodes] = process.argv;
+const { work } = await import(exampleUrl);
 const store = connect({ nodes });
 const ttlSeconds = 3;
 process.on('disconnect', () => process.exit());
 
-const options = { ttlSeconds, jobsPerPartition: 3, retryDelayMs: 20, attemptsMax: 20, onError: () => {} };
+const options = { ttlSeconds, retryDelayMs: 20, attemptsMax: 20, onError: () => {} };
 await Promise.all([
   work(store, 'load', options, async (transaction, { data, attempt }) => {
     process.send({ type: 'job' });

@@ -1,14 +1,18 @@
 import { tracingChannel } from 'node:diagnostics_channel';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import type { RaftkvClient } from '../../src/library/main.ts';
-import { type Cluster, showLogOfFailure, until } from '../support/cluster.ts';
-import { countKeys, example, type Handler, startWithQuota } from './jobs.ts';
+import { type Cluster, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
+import { countKeys, example, type Handler, PASSWORD, startWithQuota } from './jobs.ts';
 
 /** Runs examples/jobs.js with the built library. Each test has its own queue. */
 
 const { connect } = await import(new URL('../../dist/library.js', import.meta.url).href);
 const { enqueue, work, deadJobs, revive } = example;
+
+const HOUR_MS = 3_600_000;
 
 let cluster: Cluster;
 let store: RaftkvClient;
@@ -22,8 +26,8 @@ afterAll(async () => {
   await cluster?.stop();
 });
 
-function startWorker(queue: string, options: object, handler: Handler) {
-  const client: RaftkvClient = connect({ nodes: cluster.addresses });
+function startWorker(queue: string, options: object, handler: Handler, connectOptions = {}) {
+  const client: RaftkvClient = connect({ nodes: cluster.addresses, ...connectOptions });
   const stopping = new AbortController();
   const onError = vi.fn();
   const working = work(client, queue, { retryDelayMs: 1, onError, signal: stopping.signal, ...options }, handler);
@@ -43,6 +47,9 @@ const add = (queue: string, data: unknown = null, delayMs = 0) =>
 const untilCount = (prefix: string, count: number) =>
   until(`${count} keys under ${prefix}`, async () => (await countKeys(store, prefix)) === count || undefined);
 const untilDrained = (queue: string) => untilCount(`jobs:${queue}:todo:`, 0);
+const slotsOf = async (queue: string) =>
+  [...(await store.list(`job-locks:${queue}:`)).keys()].filter((key) => key.endsWith(':job'));
+const untilSlots = (queue: string, count: number) => expect.poll(() => slotsOf(queue)).toHaveLength(count);
 
 /** A point in a handler that reports when it is reached, and waits until it is opened. */
 function createGate() {
@@ -68,7 +75,7 @@ it('runs jobs through a wrapper whose renewals rewrite the locks', async () => {
     stopping.abort();
     return working;
   });
-  await until('a renewal of each lock', async () => renewed.size > 8 || undefined);
+  await until('a renewal of each lock', async () => renewed.size >= 8 || undefined);
   for (let i = 0; i < 10; i++) await add('wrapped');
   await untilDrained('wrapped');
   expect(await store.get('wrapped:done')).toBe('10');
@@ -102,9 +109,10 @@ it('retries after growing delays, and commits only the writes of the attempt tha
   expect(onError.mock.calls.map(([, job]) => job.attempt)).toEqual([1, 2]);
 });
 
-it('retries a job that hangs', async () => {
+it('retries a job that hangs, and frees its slot', async () => {
   await add('hang');
-  const { onError } = startWorker('hang', { timeoutMs: 500 }, (_, { attempt }) => attempt > 1 || createGate().pass());
+  const options = { concurrency: 1, timeoutMs: 500 };
+  const { onError } = startWorker('hang', options, (_, { attempt }) => attempt > 1 || createGate().pass());
   await untilCount('jobs:hang:', 0);
   expect(onError.mock.calls[0]?.[0]).toMatchObject({ name: 'TimeoutError' });
 });
@@ -118,7 +126,7 @@ it('gives up a job that crashes every worker', async () => {
     await gate.reached;
     await client.close();
     // Saves waiting for them to expire.
-    await Promise.all([store.deleteAll('job-locks:poison:'), store.deleteAll('job-workers:poison:')]);
+    await store.deleteAll('job-locks:poison:');
   }
   const handler = vi.fn();
   startWorker('poison', options, handler);
@@ -197,26 +205,123 @@ it('runs a job that commits after a newer one has finished', async () => {
   expect(handler).toHaveBeenCalledTimes(51);
 });
 
-it('spreads the partitions evenly when workers join', async () => {
-  const partitions = [new Set(), new Set(), new Set()];
-  for (const seen of partitions) {
-    startWorker('fair', {}, async (_, { id }) => {
-      for await (const key of store.keys('jobs:fair:')) if (key.endsWith(id)) seen.add(key.split(':')[3]);
+it('runs 12 long jobs at once on 12 workers with a concurrency of 1', async () => {
+  const gate = createGate();
+  const handlers = Array.from({ length: 12 }, () => vi.fn(gate.pass));
+  for (const handler of handlers) startWorker('farm', { concurrency: 1, timeoutMs: HOUR_MS }, handler);
+  for (const _ of handlers) await add('farm');
+  await expect.poll(() => handlers.map(({ mock }) => mock.calls.length)).toEqual(Array(12).fill(1));
+  gate.open();
+  await untilDrained('farm');
+});
+
+it('starts jobs roughly in order on two workers, one at a time on each', async () => {
+  const started: number[] = [];
+  const running: { worker: number; finish(): void }[] = [];
+  let overlaps = 0;
+  for (const worker of [0, 1])
+    startWorker('order', { concurrency: 1, timeoutMs: HOUR_MS }, async (_, { data }) => {
+      if (running.some((job) => job.worker === worker)) overlaps++;
+      started.push(Number(data));
+      await new Promise<void>((finish) => running.push({ worker, finish }));
     });
-    await until('a lock', async () => (await store.get('job-locks:fair:7')) ?? undefined);
+  for (let i = 0; i < 8; i++) await add('order', i).then(() => sleep(10));
+  for (let finished = 0; finished < 8; finished++) {
+    await expect.poll(() => started.length).toBeGreaterThanOrEqual(Math.min(finished + 2, 8));
+    running.shift()?.finish();
   }
-  await until('shares of 2, 3 and 3 partitions', async () => {
-    for (const seen of partitions) seen.clear();
-    await Promise.all(Array.from({ length: 50 }, () => add('fair')));
-    await untilDrained('fair');
-    return `${partitions.map(({ size }) => size).sort()}` === '2,3,3' || undefined;
-  });
+  await untilDrained('order');
+  // The first two start side by side.
+  expect([...started.slice(0, 2).sort(), ...started.slice(2)]).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
+  expect(overlaps).toBe(0);
+});
+
+it('gives the job of a crashed worker to another, and deletes its slots', async () => {
+  await add('crash');
+  const gate = createGate();
+  const { client } = startWorker('crash', { ttlSeconds: 2 }, gate.pass);
+  await gate.reached;
+  await client.close();
+  const handler = vi.fn();
+  startWorker('crash', { concurrency: 1 }, handler);
+  await untilDrained('crash');
+  expect(handler.mock.calls).toMatchObject([[{}, { attempt: 2 }]]);
+  await untilSlots('crash', 1);
+});
+
+it('keeps running jobs in its other slots after a busy slot has lost its lock', async () => {
+  await add('lost', 'long');
+  const gate = createGate();
+  const options = { concurrency: 2, timeoutMs: HOUR_MS, retryDelayMs: HOUR_MS };
+  startWorker('lost', options, (_, { data }) => data === 'long' && gate.pass());
+  await gate.reached;
+  await store.deleteAll('job-locks:lost:');
+  await add('lost', 'short');
+  await untilCount('jobs:lost:', 1);
+  gate.open();
+});
+
+it.each([
+  ['deleted', (slot: string) => store.delete(slot)],
+  ['overwritten', (slot: string) => store.set(slot, 'a typing mistake')],
+])('restores a slot that someone has %s', async (queue, damage) => {
+  startWorker(queue, { concurrency: 1 }, () => {});
+  await untilSlots(queue, 1);
+  await Promise.all((await slotsOf(queue)).map(damage));
+  await add(queue);
+  await untilDrained(queue);
+});
+
+it('runs the jobs that a worker may not read on another, and on that worker once its grant is back', async () => {
+  function grantToOps(write: string[]) {
+    const file = join(cluster.folder, 'permissions.json');
+    const permissions = JSON.parse(readFileSync(file, 'utf8'));
+    permissions.users.ops.write = write;
+    writeFileSync(`${file}.new`, JSON.stringify(permissions));
+    renameSync(`${file}.new`, file);
+  }
+  onTestFinished(() => grantToOps(['']));
+  const login = { user: 'ops', password: PASSWORD };
+  const { client } = startWorker('denied', { ttlSeconds: 600 }, () => {}, login);
+  await untilSlots('denied', 8);
+  const mirror = await client.follow('jobs:denied:');
+  grantToOps(['job-locks:']);
+  await expect.poll(() => mirror.status).toBe('denied');
+  await expect(work(client, 'denied', {}, () => {})).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+
+  const other = startWorker('denied', { concurrency: 1 }, () => {});
+  for (let i = 0; i < 10; i++) await add('denied');
+  await untilDrained('denied');
+  await other.stop();
+
+  await add('denied');
+  grantToOps(['jobs:']);
+  await expect.poll(() => mirror.status).toBe('connected');
+  await expect(work(client, 'denied', {}, () => {})).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+  grantToOps(['jobs:', 'job-locks:']);
+  await untilDrained('denied');
+});
+
+it('waits for a cluster that is down at the start, until its signal aborts', async () => {
+  const late = await createCluster({ nodes: 1, inProcess: true });
+  onTestFinished(() => late.stop());
+  const handler = vi.fn();
+  const start = () => startWorker('down', {}, handler, { nodes: late.addresses, timeoutMs: 1000 });
+  const [patient, impatient] = [start(), start()];
+  await expect.poll(() => patient.onError.mock.calls[0]).toMatchObject([{ code: 'NOT_DONE' }]);
+  await impatient.stop();
+  await late.start(1);
+  const producer: RaftkvClient = connect({ nodes: late.addresses });
+  onTestFinished(() => producer.close());
+  await producer.transact(async (transaction) => enqueue(transaction, 'down', null));
+  await expect.poll(() => countKeys(producer, 'jobs:')).toBe(0);
+  expect(handler).toHaveBeenCalled();
 });
 
 it('does not poll while no job is due', async () => {
-  await add('idle', null, 3_600_000);
+  await add('idle', null, HOUR_MS);
   startWorker('idle', { ttlSeconds: 600 }, () => {});
-  await untilCount('job-locks:idle:', 8);
+  await untilSlots('idle', 8);
   let calls = 0;
   const { start } = tracingChannel('raftkv:call');
   const count = () => calls++;
@@ -235,7 +340,7 @@ it('does not poll while no job is due', async () => {
 it('does not look at the delayed jobs again for each job that it runs', async () => {
   const delayed = 400;
   await store.transact(async (transaction) => {
-    for (let i = 0; i < delayed; i++) enqueue(transaction, 'backlog', 'a later job', { delayMs: 24 * 3_600_000 });
+    for (let i = 0; i < delayed; i++) enqueue(transaction, 'backlog', 'a later job', { delayMs: 24 * HOUR_MS });
   });
   const decodings = vi.spyOn(Buffer.prototype, 'toString');
   onTestFinished(() => decodings.mockRestore());
@@ -252,11 +357,11 @@ it('does not look at the delayed jobs again for each job that it runs', async ()
   expect(decodedCount('a later job')).toBeLessThanOrEqual(delayed);
 });
 
-it('runs as many jobs of a partition at once as `jobsPerPartition` says, and finishes them when it stops', async () => {
+it('runs as many jobs at once as `concurrency` says, and finishes them when it stops', async () => {
   for (let i = 0; i < 25; i++) await store.set(`jobs:wide:todo:3:${i}`, '000 000000000000000 null');
   const gate = createGate();
   const handler = vi.fn(gate.pass);
-  const worker = startWorker('wide', { jobsPerPartition: 20 }, handler);
+  const worker = startWorker('wide', { concurrency: 20 }, handler);
   await until('20 running jobs', async () => handler.mock.calls.length >= 20 || undefined);
   const stopped = worker.stop();
   gate.open();
@@ -269,7 +374,7 @@ it('does not start a job again while it runs, although its retry is due', async 
   await store.set('jobs:overdue:todo:0:slow', '000 000000000000000 "slow"');
   const gate = createGate();
   const handler = vi.fn<Handler>((_, { data }) => data === 'slow' && gate.pass());
-  startWorker('overdue', { jobsPerPartition: 2, retryDelayMs: 0 }, handler);
+  for (const concurrency of [1, 2]) startWorker('overdue', { concurrency, retryDelayMs: 0 }, handler);
   await gate.reached;
   await store.set('jobs:overdue:todo:0:quick', '000 000000000000000 "quick"');
   await untilCount('jobs:overdue:', 1);
@@ -296,11 +401,43 @@ it('runs a job whose attempt could not be recorded at first', async () => {
   expect(onError.mock.calls).toEqual([[new Error('down')]]);
 });
 
-it.each([0, 1.5, '2', undefined])('refuses %j as `jobsPerPartition`', async (jobsPerPartition) => {
-  await expect(work(store, 'refused', { jobsPerPartition }, () => {})).rejects.toThrow('jobsPerPartition must be');
+it('runs the jobs after one whose attempt can never be recorded', async () => {
+  await store.set('jobs:stuck:todo:0:1', '');
+  await add('stuck');
+  const transact: RaftkvClient['transact'] = (run) =>
+    store.transact((transaction) => {
+      const get = (key: string) => (key.endsWith(':todo:0:1') ? Promise.reject(new Error('no')) : transaction.get(key));
+      return run({ ...transaction, get });
+    });
+  const stopping = new AbortController();
+  const options = { concurrency: 1, onError: () => {}, signal: stopping.signal };
+  const working = work({ ...store, transact }, 'stuck', options, () => {});
+  onTestFinished(() => {
+    stopping.abort();
+    return working;
+  });
+  await untilCount('jobs:stuck:', 1);
 });
 
-it('runs each job that the example of 3.0.0 has stored, once', async () => {
+it.each(['concurrency', 'attemptsMax', 'retryDelayMs', 'timeoutMs', 'ttlSeconds', 'onError'])(
+  'refuses a bad `%s` at the start',
+  async (name) => {
+    for (const value of [-1, 1.5, '2', undefined, null, Number.NaN, Infinity, 2 ** 53]) {
+      const working = work(store, 'refused', { [name]: value, signal: AbortSignal.abort() }, () => {});
+      await expect(working).rejects.toThrow(`${name} must be`);
+    }
+  },
+);
+
+it.each([
+  [{ concurrency: 0 }, 'concurrency must be a whole number from 1 to 1000, not 0'],
+  [{ timeoutMs: 2 ** 31 }, 'timeoutMs must be'],
+  [{ jobsPerPartition: 2 }, 'jobsPerPartition is not an option. Use concurrency'],
+])('refuses %j at the start', async (options, message) => {
+  await expect(work(store, 'refused', { ...options, signal: AbortSignal.abort() }, () => {})).rejects.toThrow(message);
+});
+
+it('runs each job that the examples of 3.0.0 and 4.0.0 have stored, once', async () => {
   const ids = Array.from({ length: 8 }, (_, partition) => `1790000000000-job-${partition}`);
   for (const [partition, id] of ids.entries()) {
     // New jobs, and jobs whose retry is due.
@@ -308,7 +445,7 @@ it('runs each job that the example of 3.0.0 has stored, once', async () => {
     await store.set(`jobs:stored:todo:${partition}:${id}`, `${state} {"order":${partition}}`);
   }
   const runs: string[] = [];
-  for (const jobsPerPartition of [1, 10]) startWorker('stored', { jobsPerPartition }, (_, { id }) => runs.push(id));
+  for (const concurrency of [1, 10]) startWorker('stored', { concurrency }, (_, { id }) => runs.push(id));
   await untilCount('jobs:stored:', 0);
   expect(runs.sort()).toEqual(ids);
 });
@@ -319,13 +456,13 @@ it('finishes the running job when it stops, and leaves no lock behind', async ()
   const worker = startWorker('stop', { ttlSeconds: 600 }, gate.pass);
   await gate.reached;
   const stopped = worker.stop();
-  await untilCount('job-locks:stop:', 1);
+  // The busy slot and its lock.
+  await untilCount('job-locks:stop:', 2);
   await add('stop');
   gate.open();
   await stopped;
   expect(await countKeys(store, 'jobs:stop:')).toBe(1);
   await untilCount('job-locks:stop:', 0);
-  expect(await countKeys(store, 'job-workers:stop:')).toBe(0);
   expect(worker.onError).not.toHaveBeenCalled();
 });
 

@@ -27,10 +27,12 @@ interface Example {
 
 export const example: Example = await import(join(import.meta.dirname, '../../examples/jobs.js'));
 
+export const PASSWORD = 'a-password-for-tests';
+
 export async function startWithQuota(prefix: string, bytesMax: number, options: ClusterOptions): Promise<Cluster> {
   const settings = { authFile: 'passwords', permissionsFile: 'permissions.json' };
   const cluster = await createCluster({ ...options, settings });
-  writeFileSync(join(cluster.folder, 'passwords'), 'ops:a-password-for-tests\n', { mode: 0o600 });
+  writeFileSync(join(cluster.folder, 'passwords'), `ops:${PASSWORD}\n`, { mode: 0o600 });
   const grants = { write: [''], admin: 'full' };
   const permissions = { users: { ops: grants, anonymous: grants }, quotas: { [prefix]: { bytesMax } } };
   writeFileSync(join(cluster.folder, 'permissions.json'), JSON.stringify(permissions));

@@ -52,7 +52,7 @@ const PERMISSIONS = {
   users: {
     ops: { write: [''], admin: 'full' },
     deploy: { write: ['catalog:'] },
-    app: { write: ['app:', 'shared:', 'jobs:', 'job-locks:', 'job-workers:'], read: ['catalog:'] },
+    app: { write: ['app:', 'shared:', 'jobs:', 'job-locks:'], read: ['catalog:'] },
     plain: { write: ['shared:'] },
   },
   quotas: {
