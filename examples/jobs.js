@@ -308,8 +308,8 @@ const waitMsOf = (job, attemptsMax) => (job.attempts < attemptsMax ? job.dueMs -
  */
 async function forEachChange(mirror, update) {
   for await (const changes of mirror) {
-    const writes = Array.from(changes, ([key, item]) => ({ key, unique: BigInt(item?.unique ?? 0) }));
-    writes.sort((a, b) => Number(a.unique - b.unique) || (a.key < b.key ? -1 : 1));
+    const writes = Array.from(changes, ([key, item]) => ({ key, unique: Number(item?.unique ?? 0) }));
+    writes.sort((a, b) => a.unique - b.unique || (a.key < b.key ? -1 : 1));
     for (const { key } of writes) update(key);
   }
 }
