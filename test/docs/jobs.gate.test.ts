@@ -267,7 +267,7 @@ it.each([
 ])('restores a slot that someone has %s', async (queue, damage) => {
   startWorker(queue, { concurrency: 1 }, () => {});
   await untilSlots(queue, 1);
-  await Promise.all((await slotsOf(queue)).map(damage));
+  for (const slot of await slotsOf(queue)) await damage(slot);
   await add(queue);
   await untilDrained(queue);
 });
