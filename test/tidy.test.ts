@@ -52,7 +52,7 @@ const MAY_USE_FILES = ['storage/disk/disk.ts', 'storage/lock/system.ts'];
 
 /** What any file may import from `node:fs`. `writeSync` needs a descriptor, such as that of standard output. */
 const READS_FILES =
-  /^(type \w+|constants|createReadStream|writeSync|(access|close|exists|[fl]?stat|statfs|read|readdir|readFile|readlink|realpath)(Sync)?)$/;
+  /^(type \w+|constants|createReadStream|writeSync|(access|close|exists|[fl]?stat|read|readdir|readFile|readlink|realpath)(Sync)?)$/;
 /** The files that import more, and why. All others write through one of the first two, which sync. */
 const MAY_WRITE_FILES = {
   'storage/disk/disk.ts': 'the disk of nodes and archivers',
@@ -65,7 +65,6 @@ const MAY_WRITE_FILES = {
   'base/busy-files.ts': 'removes temporary files',
   'library/cluster.ts': 'a temporary cluster',
   'library/child-node.ts': 'the logs of a temporary cluster',
-  'cli/commands/push-step/machine.ts': 'moves directories and then syncs them, and makes a temporary copy',
   'cli/commands/cli/history.ts': 'shell history is best effort',
   'cli/terminal/signals.ts': 'opens devices',
   'cli/terminal/standard-streams.ts': 'opens pipes',

@@ -3,8 +3,6 @@
 set -eu
 
 usage='usage: ./push.sh [--package TARBALL] [--start | --restart] [HOST...]
-       ./push.sh [--package TARBALL] --restore FILE [--discard-newer] [--yes]
-       ./push.sh --rescue FILE [--archive DIRECTORY]
 
 Runs `raftkv bundle`, and installs machines/HOST on each host (default: all),
 using ssh and sudo. Running services reload their credentials and permissions.
@@ -12,48 +10,25 @@ using ssh and sudo. Running services reload their credentials and permissions.
   --package TARBALL  also install this raftkv package
   --start            enable and start the services
   --restart          enable and restart them one machine at a time, waiting for
-                     the cluster before and after each; stops at a failure
-  --restore FILE     replace the cluster with a new one that has this backup;
-                     the old data stays in /var/lib/raftkv/old.*
-  --discard-newer    restore even if a machine has later writes than the backup
-  --yes              restore without asking
-  --rescue FILE      save the newest data on any machine as a backup
-  --archive DIR      also consider this copy of the archive, on this computer'
+                     the cluster before and after each; stops at a failure'
 
 fail() { echo "push.sh: $1" >&2; exit "${2:-1}"; }
 
-absolute() { case $1 in /*) printf '%s\n' "$1" ;; *) printf '%s\n' "$PWD/$1" ;; esac; }
-
-here=$(dirname "$0") package= action= hosts= failed= backup= discard_newer= yes= archive=
+here=$(dirname "$0") package= action= hosts= failed=
 while [ $# -gt 0 ]; do
   case $1 in
     --package)
       [ -z "$package" ] || fail '--package takes one tarball' 2
       [ -f "${2:-}" ] || fail "--package needs the tarball from \`npm pack\`, but '${2:-}' is not a file" 2
-      package=$(absolute "$2")
+      case $2 in /*) package=$2 ;; *) package=$PWD/$2 ;; esac
       shift ;;
     --start | --restart) [ -z "$action" ] || fail "$usage" 2; action=$1 ;;
-    --restore | --rescue)
-      case ${2:-} in -* | '') fail "$1 needs a file name" 2 ;; esac
-      [ -z "$action" ] || fail "$usage" 2
-      action=$1 backup=$(absolute "$2")
-      shift ;;
-    --archive)
-      [ -z "$archive" ] && [ -d "${2:-}" ] || fail '--archive takes one directory' 2
-      archive=$(absolute "$2")
-      shift ;;
-    --discard-newer) discard_newer=$1 ;;
-    --yes) yes=$1 ;;
     -h | --help) echo "$usage"; exit ;;
     -* | '') fail "$usage" 2 ;;
     *) hosts="$hosts $1" ;;
   esac
   shift
 done
-[ -z "$backup" ] || [ -z "$hosts" ] || fail "$action takes no hosts, because it concerns every machine" 2
-[ "$action" = --restore ] || [ -z "$discard_newer$yes" ] || fail '--discard-newer and --yes need --restore' 2
-[ "$action" = --rescue ] || [ -z "$archive" ] || fail '--archive needs --rescue' 2
-[ "$action" != --rescue ] || [ -z "$package" ] || fail '--rescue installs nothing, so it takes no --package' 2
 
 cd "$here"
 export RAFTKV_CONFIG=cluster.json
@@ -114,15 +89,6 @@ push() {
   fi
   return "$result"
 }
-
-# The steps come from the installed package, so that they always match the command that makes their decisions.
-if [ -n "$backup" ]; then
-  installed=$(raftkv push-step package 2>/dev/null) ||
-    fail "$action needs a release after 4.0.0 on this computer; the machines can run 4.0.0"
-  . "$installed/deploy/systemd/restore.sh"
-  if [ "$action" = --restore ]; then restore; else rescue; fi
-  exit
-fi
 
 # stop REASON HOST
 stop() {

@@ -7,31 +7,21 @@ import type { LogBase } from '../storage/wal/types.ts';
 
 /** Decides which log entries count on top of a snapshot. `log verify` must report exactly what `recover` applies. */
 
-interface LogPoint extends LogBase {
-  /** The cluster time after the entry. */
-  readonly timeMs: number;
-}
-
 /** The last entry that a recovery applies. Its index is 0 if there is no data. */
-export interface DataEnd extends LogPoint {
-  /**
-   * The last entry with a client's command, as opposed to those that elections and expiry add. A snapshot does not
-   * record it, so the snapshot's own end stands in.
-   */
-  readonly lastWrite: LogPoint;
+export interface DataEnd extends LogBase {
+  /** The cluster time of the latest write. */
+  readonly timeMs: number;
   /** Empty until a cluster's first snapshot or membership change: before those, only `meta` has the id. */
   readonly clusterId: ClusterId;
   /** Whether the snapshot is the one with which a restore or a recovery began the cluster. */
   readonly isRestored: boolean;
 }
 
-const LOG_START: LogPoint = { index: 0, term: 0, timeMs: 0 };
-export const NO_DATA: DataEnd = { ...LOG_START, lastWrite: LOG_START, clusterId: NO_CLUSTER, isRestored: false };
+export const NO_DATA: DataEnd = { index: 0, term: 0, timeMs: 0, clusterId: NO_CLUSTER, isRestored: false };
 
 export function endOfSnapshot({ index, term, configuration, logDigest }: SnapshotHead, timeMs: number): DataEnd {
   const { clusterId } = decodeConfiguration(configuration, 0);
-  const end = { index, term, timeMs };
-  return { ...end, lastWrite: end, clusterId, isRestored: logDigest === NO_DIGEST };
+  return { index, term, timeMs, clusterId, isRestored: logDigest === NO_DIGEST };
 }
 
 /** Follows a log in the order in which it was written, so an entry replaces the one at its index and all later ones. */
@@ -54,14 +44,10 @@ export class DataEndTracker {
       return false;
     }
     if (this.#conflictsWithSnapshot || index > this.end.index + 1) return false;
-    let { timeMs, lastWrite, clusterId } = this.end;
-    if (kind === 'data') {
-      const batch = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
-      timeMs = Math.max(timeMs, batch.timeMs);
-      if (batch.count > 0) lastWrite = { index, term, timeMs };
-    }
+    let { timeMs, clusterId } = this.end;
+    if (kind === 'data') timeMs = Math.max(timeMs, readBatchHeader(bytes, ENTRY_HEADER_BYTES).timeMs);
     if (kind === 'configuration') ({ clusterId } = decodeConfiguration(bytes, ENTRY_HEADER_BYTES));
-    this.end = { index, term, timeMs, lastWrite, clusterId, isRestored: this.snapshot.isRestored };
+    this.end = { index, term, timeMs, clusterId, isRestored: this.snapshot.isRestored };
     return true;
   }
 

@@ -177,17 +177,12 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
 /** Entries that a directory may contain and still count as empty: the lock, and ext4's `lost+found`. */
 const NAMES_ALLOWED_IN_EMPTY_DIRECTORY = [LOCK_DIRECTORY, 'lost+found'];
 
-/** Returns the names that keep a directory from counting as empty. */
-export function listData(directory: string): string[] {
-  if (!existsSync(directory)) return [];
-  return readdirSync(directory).filter(
-    (name) => !NAMES_ALLOWED_IN_EMPTY_DIRECTORY.includes(name) && name !== STAGING_DIRECTORY,
-  );
-}
-
 /** @throws RaftkvError DATA_DIR_NOT_EMPTY if the directory contains any data */
 export function checkEmpty(directory: string): void {
-  const names = listData(directory);
+  if (!existsSync(directory)) return;
+  const names = readdirSync(directory).filter(
+    (name) => !NAMES_ALLOWED_IN_EMPTY_DIRECTORY.includes(name) && name !== STAGING_DIRECTORY,
+  );
   if (names.length === 0) return;
   throw new RaftkvError(
     'DATA_DIR_NOT_EMPTY',

@@ -23,7 +23,7 @@ import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.t
  * @throws RaftkvError BACKUP_INVALID if there is no usable data; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED
  */
 export async function recoverState(
-  node: Pick<BootstrapTarget, 'disk' | 'directory' | 'clusterName' | 'walSegmentBytes' | 'random'>,
+  node: BootstrapTarget,
   readOnlyView: Disk,
   quarantineDirectory: string,
 ): Promise<InitialState> {

@@ -136,9 +136,6 @@ const COMMANDS: Steps = {
     await session.run('raftkv init --production --hosts db-1,db-2,db-3', /Created production/);
     await session.run('raftkv bundle --add db-4 --config production/cluster.json', /db-4 is node 4/);
   },
-  async 'push-step'(session) {
-    await session.run('raftkv push-step package', /raftkv/);
-  },
   async certs(session) {
     await session.run('raftkv certs --config all.json', /Created 9 certificates/);
     await session.run('raftkv certs --config all.json --renew', /Renewed /);

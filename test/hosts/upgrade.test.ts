@@ -10,7 +10,6 @@ import {
   hosts,
   installCluster,
   invocationOn,
-  nextReport,
   operate,
   runAsSteps,
   status,
@@ -69,24 +68,5 @@ describe('an operator of the previous release', () => {
     await operate('raftkv upgrade finish');
     expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: highestSupportedLevel() } }));
     await untilArchived('finished');
-  });
-
-  it("rolls back by restoring with the previous package, once the directory has today's push.sh", async () => {
-    await download('current');
-    await follow('production', 'Update push.sh');
-    await download('previous');
-    await operate('cp before-upgrade.snapshot backup.snapshot');
-    const [rollback] = blocksOf('upgrading', 'Roll back after the upgrade is finished');
-    await expectChangeTo(previousVersion, () => operate(`${rollback} --yes`));
-    // The application sees the outage, and its counter goes back.
-    expect((await nextReport?.())?.lost).toBeGreaterThan(0);
-  });
-
-  it('rescues and restores while the machines run the previous release', async () => {
-    await hosts.run('db-1', 'sudo systemctl stop raftkv@1');
-    await hosts.run('db-2', 'sudo systemctl stop raftkv@2');
-    await operate('./push.sh --rescue newest.snapshot');
-    await expectChangeTo(previousVersion, () => operate('./push.sh --restore newest.snapshot --yes'));
-    expect(await nextReport?.()).toMatchObject({ lost: 0 });
   });
 });

@@ -8,7 +8,7 @@ import { type Invocation, processInvocation } from './invocation.ts';
 /** Listed here because `raftkv node` does not load the other commands. Without options, "raftkv node" is a noun. */
 const WITH_CONFIG =
   '(?:archive|member|permissions|snapshot|upgrade) [a-z]+|node(?= --)|' +
-  'bench|bundle|certs|changes|check|cli|copy|export|import|lock|push-step|recover|slowlog|spawn|status|top|undo|usage';
+  'bench|bundle|certs|changes|check|cli|copy|export|import|lock|recover|slowlog|spawn|status|top|undo|usage';
 const WITHOUT_CONFIG = 'completion|init|log|man|snapshot inspect|--help|--version';
 const COMMAND = new RegExp(
   `(?<=^|[\\s\`("])(?<!npx |yarn )raftkv (?:((?:${WITH_CONFIG})[^\`\n]* --config|${WITHOUT_CONFIG})|(${WITH_CONFIG}))\\b`,

@@ -67,16 +67,7 @@ const COMMAND_LINES = [
   'undo --since 1s --apply',
 ];
 /** These read a configuration, but send no requests to a running cluster. */
-const LOCAL_COMMANDS = [
-  'bundle',
-  'spawn',
-  'node',
-  'permissions check',
-  'certs',
-  'push-step',
-  'snapshot restore',
-  'recover',
-];
+const LOCAL_COMMANDS = ['bundle', 'spawn', 'node', 'permissions check', 'certs', 'snapshot restore', 'recover'];
 /** These treat another cluster as an unreachable one, and go on. The tests in archive/ cover them. */
 const ARCHIVE_COMMANDS = ['archive run', 'archive status', 'archive verify'];
 
