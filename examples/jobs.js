@@ -7,7 +7,7 @@
 //   jobs:<queue>:todo:<digit>:<id>             a job that is waiting or running
 //   jobs:<queue>:dead:<digit>:<id>             a job that has used up its attempts
 //   job-locks:<queue>:slots:<worker>:<n>       the lock of a slot. A worker has one slot for each job that it can run
-//   job-locks:<queue>:slots:<worker>:<n>:job   the slot: the key of its job, or empty while it is free
+//   job-locks:<queue>:slots:<worker>:<n>:job   the slot: the key of its job, or blank while it is free
 //
 // Give `jobs:` a storage quota, and keep `job-locks:` outside it. If jobs filled the whole store, it would reject the
 // workers' locks, and the queue would never drain.
@@ -38,6 +38,8 @@ const ERROR_PAUSE_MS = 1000;
 const RETRY_DELAY_MS_MAX = 3600 * 1000;
 /** A timer does not notice when the clock jumps, as after a suspend, so it can make a job this late. */
 const TIMER_MS_MAX = 60_000;
+/** The longest key that raftkv accepts. */
+const KEY_BYTES_MAX = 250;
 /** About 3,000 years. A job's due time must fit in 15 digits. */
 const DELAY_MS_MAX = 1e14;
 
@@ -101,6 +103,9 @@ function decode(value) {
   return { attempts: Number(text.slice(0, 3)) || 0, dueMs: Number(text.slice(4, 19)) || 0, json: text.slice(20) };
 }
 
+/** A slot has a fixed size too, so claiming a job needs no free space. */
+const encodeSlot = (key = '') => key + ' '.repeat(KEY_BYTES_MAX - Buffer.byteLength(key));
+
 /**
  * Adds a job if the transaction commits, and returns its id. Jobs start roughly in the order of their creation.
  * @param {Transaction} transaction
@@ -108,9 +113,12 @@ function decode(value) {
  * @param {unknown} [data]
  * @param {{ delayMs?: number }} [options]
  */
-export function enqueue(transaction, queue, data, { delayMs = 0 } = {}) {
+export function enqueue(transaction, queue, data, options = {}) {
+  if (typeof options !== 'object' || Object.keys(options).some((name) => name !== 'delayMs'))
+    throw new TypeError(`the only option is { delayMs }, not ${inspect(options)}`);
+  const { delayMs = 0 } = options;
   if (!Number.isFinite(delayMs) || delayMs > DELAY_MS_MAX)
-    throw new RangeError(`delayMs must be a finite number of at most ${DELAY_MS_MAX}, not ${delayMs}`);
+    throw new RangeError(`delayMs must be a finite number of at most ${DELAY_MS_MAX}, not ${inspect(delayMs)}`);
   const id = `${Date.now()}-${randomUUID()}`;
   // A job without a delay must not wait for a worker whose clock is behind.
   const dueMs = delayMs > 0 ? Date.now() + delayMs : 0;
@@ -170,8 +178,10 @@ export async function work(store, queue, { signal = store.closeSignal, ...option
   /** @param {unknown} error */
   const fail = (error) => stopped.aborted || failed.abort(error);
   try {
-    const jobs = await followWhenReachable(worker, todoPrefix(queue), stopped);
-    const slots = await followWhenReachable(worker, slotsPrefix, stopped);
+    // No job has this key. Deleting it shows that the worker may write jobs.
+    await whenReachable(worker, stopped, (call) => store.delete(todoPrefix(queue), call));
+    const jobs = await whenReachable(worker, stopped, (call) => store.follow(todoPrefix(queue), call));
+    const slots = await whenReachable(worker, stopped, (call) => store.follow(slotsPrefix, call));
     const scheduler = startScheduler(worker, self, jobs, slots);
     const slotRuns = Array.from({ length: worker.concurrency }, (_, n) =>
       lead(store, `${self}:${n}`, election, ({ transact, signal }) =>
@@ -200,16 +210,18 @@ function checkOptions(options) {
 }
 
 /**
+ * @template Result
  * @param {Worker} worker
- * @param {string} prefix
  * @param {AbortSignal} signal
+ * @param {(options: { signal: AbortSignal }) => Promise<Result>} call
  */
-async function followWhenReachable(worker, prefix, signal) {
+async function whenReachable(worker, signal, call) {
   while (true) {
     try {
-      return await worker.store.follow(prefix, { signal });
+      return await call({ signal });
     } catch (error) {
-      if (signal.aborted || !(error instanceof RaftkvError && error.code === 'NOT_DONE')) throw error;
+      const isOutage = error instanceof RaftkvError && ['NOT_DONE', 'OUTCOME_UNKNOWN'].includes(error.code);
+      if (signal.aborted || !isOutage) throw error;
       worker.onError(error);
       await pause(ERROR_PAUSE_MS, signal);
     }
@@ -223,10 +235,12 @@ async function followWhenReachable(worker, prefix, signal) {
  */
 async function runSlot(runner, signal) {
   const { store, slot, scheduler, onError } = runner;
+  // If this fails, the slot is stored again, or another worker deletes it.
+  const withdraw = () => store.delete(slot, { signal: AbortSignal.timeout(ERROR_PAUSE_MS) }).catch(() => {});
   signal.addEventListener('abort', () => scheduler.wake(slot, null));
   while (!signal.aborted) {
     try {
-      await store.set(slot, '', { signal });
+      await store.set(slot, encodeSlot(), { signal });
       // A job that completes frees the slot in its own transaction. Anything else needs the write above.
       while (!signal.aborted) {
         const key = await scheduler.nextJob(slot);
@@ -236,12 +250,13 @@ async function runSlot(runner, signal) {
       // Without this, a mirror that lags would offer a finished job again and again.
       await scheduler.jobs.current();
     } catch (error) {
-      if (!signal.aborted) onError(error);
-      await pause(ERROR_PAUSE_MS, signal);
+      if (signal.aborted) break;
+      onError(error);
+      // The other workers must not leave a job to a slot that pauses.
+      await Promise.all([withdraw(), pause(ERROR_PAUSE_MS, signal)]);
     }
   }
-  // If this fails, another worker deletes the slot.
-  await store.delete(slot, { signal: AbortSignal.timeout(ERROR_PAUSE_MS) }).catch(() => {});
+  await withdraw();
 }
 
 /**
@@ -254,7 +269,11 @@ function claim({ queue, attemptsMax, retryDelayMs, slot, scheduler, transact }, 
   return transact(async (transaction) => {
     const value = await transaction.get(key);
     const job = value === null ? null : decode(value);
-    if (job === null || waitMsOf(job, attemptsMax) > 0) return null;
+    if (job === null || waitMsOf(job, attemptsMax) > 0) {
+      // If the clock has gone back, no change would tell the scheduler that the job is no longer due.
+      scheduler.updateJob(key);
+      return null;
+    }
     if (job.attempts > 0 && (await scheduler.isRunning(key))) return null;
     if (job.attempts >= attemptsMax) {
       transaction.delete(key);
@@ -265,7 +284,7 @@ function claim({ queue, attemptsMax, retryDelayMs, slot, scheduler, transact }, 
     const delayMs = Math.min(retryDelayMs * 2 ** job.attempts, RETRY_DELAY_MS_MAX) * (1 + Math.random());
     const attempted = { ...job, attempts: job.attempts + 1, dueMs: Date.now() + delayMs };
     transaction.set(key, encode(attempted));
-    transaction.set(slot, key);
+    transaction.set(slot, encodeSlot(key));
     return attempted;
   });
 }
@@ -281,7 +300,7 @@ function complete({ handler, timeoutMs, onError, slot, transact }, key, { attemp
   const job = { id: idOf(key), attempt: attempts, signal: AbortSignal.timeout(timeoutMs) };
   /** @param {Transaction} transaction */
   const run = async (transaction) => {
-    transaction.set(slot, '');
+    transaction.set(slot, encodeSlot());
     if ((await transaction.get(key)) === null) return true;
     transaction.delete(key);
     await handler(transaction, { ...job, data: parseJson(json) });
@@ -349,7 +368,7 @@ function startScheduler({ store, attemptsMax }, self, jobs, slots) {
   function updateSlot(slot) {
     if (!slot.endsWith(':job')) return;
     for (const collection of [free, busy, late]) collection.delete(slot);
-    const key = slots.items.get(slot)?.value.toString();
+    const key = slots.items.get(slot)?.value.toString().trimEnd();
     if (key === '') free.add(slot);
     else if (key !== undefined) busy.set(slot, key);
     assignSoon();
@@ -408,6 +427,7 @@ function startScheduler({ store, attemptsMax }, self, jobs, slots) {
   return {
     jobs,
     wake,
+    updateJob,
     ended: Promise.all([forEachChange(jobs, updateJob), forEachChange(slots, updateSlot)]).finally(() => {
       for (const timer of [repairs, ...delayed.values()]) clearTimeout(timer);
     }),
@@ -419,7 +439,7 @@ function startScheduler({ store, attemptsMax }, self, jobs, slots) {
     /** @param {string} key */
     async isRunning(key) {
       await slots.current(); // the mirror may not show the slot of the job's last attempt yet
-      return [...slots.items.values()].some(({ value }) => value.toString() === key);
+      return [...slots.items.values()].some(({ value }) => value.toString().trimEnd() === key);
     },
   };
 }

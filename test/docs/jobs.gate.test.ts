@@ -3,6 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { createDeferred } from '../../src/base/abort.ts';
 import type { RaftkvClient } from '../../src/library/main.ts';
 import { type Cluster, createCluster, showLogOfFailure, until } from '../support/cluster.ts';
 import { countKeys, example, type Handler, PASSWORD, startWithQuota } from './jobs.ts';
@@ -272,14 +273,91 @@ it.each([
   await untilDrained(queue);
 });
 
+function grantToOps(write: string[], read: string[] = []) {
+  const file = join(cluster.folder, 'permissions.json');
+  const permissions = JSON.parse(readFileSync(file, 'utf8'));
+  Object.assign(permissions.users.ops, { write, read });
+  writeFileSync(`${file}.new`, JSON.stringify(permissions));
+  renameSync(`${file}.new`, file);
+}
+
+it('rejects at the start if it may only read the jobs', async () => {
+  const client: RaftkvClient = connect({ nodes: cluster.addresses, user: 'ops', password: PASSWORD });
+  const mayWrite = () =>
+    client.delete('jobs:reader:').then(
+      () => true,
+      () => false,
+    );
+  onTestFinished(async () => {
+    grantToOps(['']);
+    await expect.poll(mayWrite).toBe(true);
+    await client.close();
+  });
+  grantToOps(['job-locks:'], ['jobs:']);
+  await expect.poll(mayWrite).toBe(false);
+  await expect(work(client, 'reader', {}, () => {})).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+});
+
+it('withdraws a slot whose claim has failed, so that its job goes to another worker', async () => {
+  const stopping = new AbortController();
+  const deleted: string[] = [];
+  const failing: RaftkvClient = {
+    ...store,
+    transact: () => Promise.reject(new Error('broken')),
+    delete: (key, ...rest) => store.delete(key, ...rest).finally(() => deleted.push(key)),
+  };
+  const working = work(failing, 'broken', { concurrency: 1, onError() {}, signal: stopping.signal }, () => {});
+  onTestFinished(() => Promise.all([stopping.abort(), working]).then(() => {}));
+  await untilSlots('broken', 1);
+  const [slot] = await slotsOf('broken');
+  await add('broken');
+  await expect.poll(() => deleted).toContain(slot);
+  startWorker('broken', { concurrency: 1 }, () => {});
+  await untilDrained('broken');
+});
+
+it('needs no more space for a busy slot than for a free one', async () => {
+  const sizes: unknown[] = [];
+  const recordSize = async () => {
+    for (const slot of await slotsOf('größe')) sizes.push((await store.getItem(slot))?.value.length);
+  };
+  startWorker('größe', { concurrency: 1 }, recordSize);
+  await untilSlots('größe', 1);
+  await recordSize();
+  await add('größe');
+  await untilDrained('größe');
+  expect(sizes).toEqual([sizes[0], sizes[0]]);
+});
+
+it('stops claiming a job that is no longer due because the clock has gone back', async () => {
+  const release = createDeferred();
+  const handler = vi.fn(() => release.promise);
+  const { client } = startWorker('clock', { concurrency: 1, ttlSeconds: 600 }, handler);
+  await add('clock');
+  await expect.poll(() => handler.mock.calls.length).toBe(1);
+  // This job becomes due, and waits for the slot.
+  await add('clock', null, 1);
+  await sleep(10);
+  await (await client.follow('jobs:clock:')).current();
+  const { now } = Date;
+  vi.spyOn(Date, 'now').mockImplementation(() => now() - HOUR_MS);
+  release.resolve();
+  await untilCount('jobs:clock:', 1);
+  const [slot = ''] = await slotsOf('clock');
+  await until('a second without a write of the slot', async () => {
+    const before = await store.getItem(slot);
+    await sleep(1000);
+    return before?.unique === (await store.getItem(slot))?.unique || undefined;
+  });
+  expect(handler).toHaveBeenCalledOnce();
+});
+
+it.each([{ delay: 5000 }, 5000])('enqueues nothing with the options %j', async (options) => {
+  const adding = store.transact((transaction) => enqueue(transaction, 'options', null, options as never));
+  await expect(adding).rejects.toThrow('delayMs');
+});
+
 it('runs the jobs that a worker may not read on another, and on that worker once its grant is back', async () => {
-  function grantToOps(write: string[]) {
-    const file = join(cluster.folder, 'permissions.json');
-    const permissions = JSON.parse(readFileSync(file, 'utf8'));
-    permissions.users.ops.write = write;
-    writeFileSync(`${file}.new`, JSON.stringify(permissions));
-    renameSync(`${file}.new`, file);
-  }
   onTestFinished(() => grantToOps(['']));
   const login = { user: 'ops', password: PASSWORD };
   const { client } = startWorker('denied', { ttlSeconds: 600 }, () => {}, login);
