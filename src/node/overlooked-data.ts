@@ -102,7 +102,7 @@ function otherIdsError({ dataDir }: Config, others: ReadonlyMap<number, StoredNo
 
 function overlookedError(data: string, correction: string): UnsafeConfigError {
   return new UnsafeConfigError(
-    `a new, empty cluster would overlook ${data}`,
+    `a new cluster would overlook ${data}`,
     `To use that data, ${correction}. To start empty, move that data elsewhere.`,
   );
 }

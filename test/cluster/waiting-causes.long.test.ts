@@ -50,7 +50,7 @@ async function expectService(cluster: Cluster, color: string | null): Promise<vo
 }
 
 describe('empty nodes beside the data of nodes that are no longer listed', () => {
-  const CAUSE = 'a new, empty cluster would overlook the data of nodes 4 and 5 in dataDir';
+  const CAUSE = 'a new cluster would overlook the data of nodes 4 and 5 in dataDir';
 
   async function shrinkAndWipe(): Promise<{ cluster: Cluster; putIdsBack(): void }> {
     const cluster = await start({ nodes: 5 });

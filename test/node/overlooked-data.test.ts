@@ -59,7 +59,7 @@ describe('a node without data', () => {
     await store(1, foundedBy(1));
     await expect(check(oneMachine([2]), 2)).rejects.toMatchObject({
       ...OVERLOOKED,
-      message: `a new, empty cluster would overlook the data of node 1 in ${join(folder, 'data')}`,
+      message: `a new cluster would overlook the data of node 1 in ${join(folder, 'data')}`,
       remedy: expect.stringMatching(/put the old ids back.*move that data elsewhere/),
     });
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);

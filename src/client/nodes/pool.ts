@@ -150,7 +150,7 @@ export class NodePool {
       return { message: [...new Set([last.message, ...nodes])].join('; '), reason: last.reason };
     const reason = isReachable ? 'NO_QUORUM' : 'UNREACHABLE';
     if (this.#nodeBesideOldData !== null) {
-      const cause = `${this.#nodeBesideOldData.label} waits, because a new, empty cluster would overlook old data in its dataDir`;
+      const cause = `${this.#nodeBesideOldData.label} waits, because a new cluster would overlook old data in its dataDir`;
       return { message: `${cause} (${nodes.join('; ')})`, reason, remedy: OLD_DATA_REMEDY };
     }
     const unreachable = all.some((node) => this.#stateOf(node).problem === undefined)

@@ -237,7 +237,7 @@ export class Bootstrap {
 /** Omits the path, because `/readyz` is open to everyone. */
 function describeOverlookedData(ids: readonly NodeId[]): string {
   return (
-    `a new, empty cluster would overlook the data of ${nodesText(ids)} in dataDir. If that cluster runs on other ` +
+    `a new cluster would overlook the data of ${nodesText(ids)} in dataDir. If that cluster runs on other ` +
     'machines, start or reconnect them. Otherwise, put the old ids back into the configuration, or move that data ' +
     'elsewhere to start empty, and restart the nodes. See docs/guides/troubleshooting.md, "Nodes wait beside old data"'
   );
