@@ -86,10 +86,11 @@ export const warningsOf = ({ warnings = [], warningCodes = [] }: HealthReport): 
   warnings.map((text, i) => ({ code: warningCodes[i] ?? '', text }));
 
 /** A member whose data belongs to another cluster. */
-export interface ForeignNode {
-  readonly id: number;
-  readonly clusterId?: string;
-}
+export type ForeignNode = { readonly id: number } & (
+  | { readonly clusterId: string }
+  /** Why the node refuses connections, which names both cluster ids. */
+  | { readonly refusal: string }
+);
 
 /** Names the foreign nodes first. Each of their peers reports the same mismatch, without knowing which side has a leader. */
 export function withForeignNodes(
@@ -104,9 +105,12 @@ export function withForeignNodes(
 }
 
 /** Only a leader can rebuild an emptied node. Even then, the node's data may be the data that the operator wants. */
-function describeForeignNode({ id, clusterId }: ForeignNode, leader: number): string {
-  const detail = clusterId === undefined ? '' : ` (cluster id ${clusterId})`;
-  const cause = `node ${id} belongs to a different cluster${detail} and is not participating`;
+function describeForeignNode(node: ForeignNode, leader: number): string {
+  const { id } = node;
+  const cause =
+    'clusterId' in node
+      ? `node ${id} belongs to a different cluster (cluster id ${node.clusterId}) and is not participating`
+      : `node ${id} belongs to a different cluster and is not participating: ${node.refusal}`;
   const guide = 'see docs/guides/troubleshooting.md, "Cluster id mismatch"';
   if (leader === 0) return `${cause}; ${guide}`;
   return (

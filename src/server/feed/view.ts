@@ -15,6 +15,7 @@ import {
 } from './phase.ts';
 import {
   type CheckedNode,
+  type ForeignNode,
   findHealthProblems,
   type HealthReport,
   problemOf,
@@ -89,10 +90,10 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
   const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample ? [sample] : []));
   const isLeaderless = samples.some(({ role }) => !lacksData(role)) && samples.every(({ leader }) => leader === null);
   const checked = described.filter((node) => (inside.includes(node) ? !node.pending : isMissedPeer(node, inputs)));
-  const foreign = checked.filter(({ id, reachable }) => !reachable && isRefusedAsForeign(inputs.peerOf(id)));
+  const foreign = findForeignNodes(checked, inputs);
   const reported = findHealthProblems(
     checked
-      .filter((node) => !foreign.includes(node))
+      .filter((node) => !foreign.some(({ id }) => id === node.id))
       .map((node) => toCheckedNode(node, healing.includes(node.id), inputs)),
     {
       hasLeader: samples.some(({ leader }) => leader !== null),
@@ -129,6 +130,14 @@ export function buildClusterView(inputs: ViewInputs): ClusterView {
     warningCodes: warnings.map(({ code }) => code),
     nodes,
   };
+}
+
+/** Both sides refuse each other alike. Only a leader shows that this node is not the one with the wrong data. */
+function findForeignNodes(nodes: readonly NodeView[], { own, peerOf }: ViewInputs): ForeignNode[] {
+  if (!own?.leader) return [];
+  return nodes
+    .filter(({ id, reachable }) => !reachable && isRefusedAsForeign(peerOf(id)))
+    .map(({ id }) => ({ id, refusal: peerOf(id).problem }));
 }
 
 function toCheckedNode(node: DescribedNode, isHealing: boolean, inputs: ViewInputs): CheckedNode {
@@ -189,7 +198,7 @@ function changingVoters({ voters, votersOutgoing }: Configuration): NodeId[] {
 function describeMemberChange(
   configuration: Configuration,
   healing: readonly NodeId[],
-  foreign: readonly NodeView[],
+  foreign: readonly ForeignNode[],
 ): string {
   // A node of another cluster receives no data, although the leader lists it as joining.
   const details = configuration.details.filter(({ id }) => !foreign.some((node) => node.id === id));

@@ -172,15 +172,29 @@ describe('a cluster view', () => {
     });
   });
 
-  it('names a member of another cluster, instead of saying that it receives the data', () => {
-    const details = [detail(1), detail(2), ...[3, 4].map((id) => ({ ...detail(id), joins: true }))];
-    const configuration = { ...createVoterConfiguration([1, 2]), learners: [3, 4], details };
-    const foreign = { isLinked: false, sample: null, problem: 'any wording', refused: true, refusal: 'history' };
-    const own = sampleWith({ healthProblem: 'the ids differ', healthProblemCode: 'clusterIdMismatch' });
-    expect(buildView({ own, configuration, peerOf: (id) => (id === 3 ? foreign : {}) })).toMatchObject({
-      memberChange: 'node 4 receives all data, then it votes',
-      healthProblems: [expect.stringMatching(/^node 3 belongs to a different cluster.* stop node 3, move its data/)],
-      healthProblemCodes: ['clusterIdMismatch'],
+  describe('with members of another cluster', () => {
+    const problem = 'node 1 has cluster id aaa, and its peer has bbb';
+    const foreign = { isLinked: false, sample: null, problem, refused: true, refusal: 'history' };
+    const mismatch = { healthProblem: problem, healthProblemCode: 'clusterIdMismatch' };
+
+    it('names the member and both cluster ids, instead of saying that it receives the data', () => {
+      const details = [detail(1), detail(2), ...[3, 4].map((id) => ({ ...detail(id), joins: true }))];
+      const configuration = { ...createVoterConfiguration([1, 2]), learners: [3, 4], details };
+      const view = buildView({ own: sampleWith(mismatch), configuration, peerOf: (id) => (id === 3 ? foreign : {}) });
+      expect(view).toMatchObject({
+        memberChange: 'node 4 receives all data, then it votes',
+        healthProblems: [expect.stringMatching(/^node 3 belongs to a different cluster.*aaa.*bbb.* stop node 3, move/)],
+        healthProblemCodes: ['clusterIdMismatch'],
+      });
+    });
+
+    it('blames neither side without a leader, since the watched node may be the odd one out', () => {
+      const { healthProblems } = buildView({
+        own: sampleWith({ ...mismatch, role: 'preCandidate', leader: null }),
+        configuration: createVoterConfiguration([1, 2, 3], [1, 2, 3].map(detail)),
+        peerOf: () => foreign,
+      });
+      expect(healthProblems).toEqual([problem, ...[2, 3].map((id) => `node ${id} is unreachable: ${problem}`)]);
     });
   });
 
