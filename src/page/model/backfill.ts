@@ -152,11 +152,15 @@ function buildPointEndingAt(
   stepMs: number,
   pasts: HistoriesByNode,
 ): Omit<HistoryPoint, 'uncounted'> | null {
-  const running = [...pasts].filter(([, past]) => !wasFrozen(past, atMs - stepMs / 2, atMs));
-  const foundAt = (momentMs: number) => running.flatMap(([id, past]) => findNodePointAt(id, past, momentMs));
-  const atMiddle = foundAt(atMs - stepMs / 2);
+  const middleMs = atMs - stepMs / 2;
+  const atMiddle = [...pasts].flatMap(([id, past]) => matchPoints(id, past, findSteps(past, atMs - stepMs, atMs)));
   // Fall back to the end of the step, in case all nodes started after its midpoint.
-  const found = atMiddle.length > 0 ? atMiddle : foundAt(atMs);
+  const found =
+    atMiddle.length > 0
+      ? atMiddle
+      : [...pasts].flatMap(([id, past]) =>
+          wasFrozen(past, middleMs, middleMs) ? [] : matchPoints(id, past, stepsAt(past, [atMs])),
+        );
   const boundsMs = found[0]?.boundsMs;
   if (boundsMs === undefined) return null;
   const rate = (count: (point: NodePoint) => number) =>
@@ -167,7 +171,7 @@ function buildPointEndingAt(
   const { items = null, storeBytes = null } = storeSizePoint(found.map(({ point }) => point)) ?? {};
   return {
     ...{ atMs, items, storeBytes, isBackfilled: true, durations: { boundsMs, reads, writes } },
-    reporters: found.map(({ id }) => id),
+    reporters: [...new Set(found.map(({ id }) => id))],
     readsPerSecond: rate((point) => point.reads),
     writesPerSecond: rate((point) => point.writes),
     ...{ readMs: quantilesOf(boundsMs, reads), writeMs: quantilesOf(boundsMs, writes) },
@@ -183,14 +187,31 @@ function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
   return current.find(({ lagEntries }) => lagEntries !== null) ?? current[0];
 }
 
-/** A step that overlaps a freeze has the requests from before or after it, which must not be drawn inside it. */
-function wasFrozen({ incidents }: NodeHistory, fromMs: number, toMs: number): boolean {
-  return incidents.filter(isFreeze).some(({ atMs, durationMs = 0 }) => atMs < toMs && atMs + durationMs > fromMs);
+/**
+ * Returns the node's steps whose requests are drawn in the page's step. None are drawn where the node was frozen
+ * throughout. A step that would be drawn there served its requests before or after, so the adjacent step takes it.
+ */
+function findSteps(past: NodeHistory, fromMs: number, toMs: number): HistoryStep[] {
+  if (wasFrozen(past, fromMs, toMs)) return [];
+  const stepMs = toMs - fromMs;
+  const frozenStarts = [fromMs - stepMs, toMs].filter((startMs) => wasFrozen(past, startMs, startMs + stepMs));
+  const midpoints = [fromMs, ...frozenStarts].map((startMs) => startMs + stepMs / 2);
+  return stepsAt(past, midpoints).filter(({ startMs, endMs }) => startMs < toMs && endMs > fromMs);
 }
 
-function findNodePointAt(id: number, { steps, boundsMs }: NodeHistory, momentMs: number): MatchedPoint[] {
-  const step = steps.find(({ startMs, endMs }) => startMs < momentMs && momentMs <= endMs);
-  return step?.point ? [{ id, point: step.point, boundsMs, durationSeconds: (step.endMs - step.startMs) / 1000 }] : [];
+/** Whether one freeze covered the whole interval. */
+function wasFrozen({ incidents }: NodeHistory, fromMs: number, toMs: number): boolean {
+  return incidents.filter(isFreeze).some(({ atMs, durationMs = 0 }) => atMs <= fromMs && atMs + durationMs >= toMs);
+}
+
+function stepsAt({ steps }: NodeHistory, momentsMs: readonly number[]): HistoryStep[] {
+  return steps.filter(({ startMs, endMs }) => momentsMs.some((momentMs) => startMs < momentMs && momentMs <= endMs));
+}
+
+function matchPoints(id: number, { boundsMs }: NodeHistory, steps: readonly HistoryStep[]): MatchedPoint[] {
+  return steps.flatMap(({ point, startMs, endMs }) =>
+    point === null ? [] : { id, point, boundsMs, durationSeconds: (endMs - startMs) / 1000 },
+  );
 }
 
 /** Splits the interval wherever a node lost or regained a connection, and returns the parts with unreachable nodes. */

@@ -215,16 +215,24 @@ describe('the request rates of the past', () => {
     expect(ratesOf(...views).slice(0, 3)).toEqual(Array(3).fill({ readsPerSecond: 30, uncounted: [] }));
   });
 
-  it('show no requests while a node was paused, wherever it has recorded them', () => {
-    const stall = { kind: 'stall', ageMs: 37_000, durationMs: 26_000 };
-    const paused = withIncident(nodeWithPast(10_000, busy, null, null, busy, busy), stall);
-    expect(pointsOf(viewAt(NOW_MS, paused)).map(({ readsPerSecond }) => readsPerSecond)).toEqual([
-      10,
-      null,
-      null,
-      null,
-      10,
-    ]);
+  it.each([12_000, 14_000, 16_000, 21_000])('keep every step around a short stall %i ms ago', (ageMs) => {
+    const stalled = withIncident(running, { kind: 'stall', ageMs, durationMs: 1_400 });
+    expect(pointsOf(viewAt(NOW_MS, stalled))).toMatchObject(Array(3).fill({ readsPerSecond: 10, items: 0 }));
+  });
+
+  it('draw the requests from just before and after a pause next to it, and none inside it', () => {
+    // The node's steps start 43, 33, 23 and 13 s ago, and it was paused from 41 to 9 s ago.
+    const past = nodeWithPast(3_000, pointWith({ reads: 20 }), null, null, pointWith({ reads: 60 }), pointWith({}));
+    const paused = withIncident(past, { kind: 'stall', ageMs: 41_000, durationMs: 32_000 });
+    const rates = ratesOf(viewAt(NOW_MS, paused)).map(({ readsPerSecond }) => readsPerSecond);
+    expect(rates).toEqual([2, null, null, null, 6]);
+  });
+
+  it('keep the requests of a step that began shortly before a pause ended', () => {
+    // The node's steps start 37, 27, 17 and 7 s ago, and it was paused from 31 to 9 s ago.
+    const past = nodeWithPast(7_000, busy, null, pointWith({ reads: 20 }), pointWith({ reads: 70 }));
+    const paused = withIncident(past, { kind: 'stall', ageMs: 31_000, durationMs: 22_000 });
+    expect(ratesOf(viewAt(NOW_MS, paused)).map(({ readsPerSecond }) => readsPerSecond)).toEqual([10, null, null, 12]);
   });
 
   it('are the same whenever the page is opened', () => {
