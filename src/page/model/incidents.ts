@@ -1,4 +1,4 @@
-import { countText, millisecondsText } from '../../base/format.ts';
+import { countText, millisecondsText, nodesText } from '../../base/format.ts';
 import type { TransferReason } from '../../raft/state/types.ts';
 import { explainStall } from '../../server/diagnostics/stall-detector.ts';
 import type { MemberEvent } from '../../server/feed/incident-log.ts';
@@ -19,8 +19,19 @@ export interface Incident {
 
 type Election = NodeSample['elections'][number];
 type TraceStep = NodeSample['electionSteps'][number]['steps'][number];
-/** The step with which one node lost its leader, and when that node noticed, by its own clock. */
-type Cause = TraceStep & { readonly noticedAtMs: number };
+/** The step with which node `by` lost its leader. */
+interface Cause extends Omit<TraceStep, 'afterMs'> {
+  readonly by: number;
+  /** When the step happened, and when the node noticed, by its own clock. */
+  readonly atMs: number;
+  readonly noticedAtMs: number;
+  readonly voters: number;
+}
+/** The nodes whose stall explains an election better than any node's report. */
+interface Stalled {
+  readonly what: 'stalled';
+  readonly nodes: readonly number[];
+}
 /** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
 type IncidentReport = NodeSample['incidents'][number] & { readonly by: number };
 
@@ -44,7 +55,7 @@ const priorityOf = ({ what }: Cause): number => ELECTION_CAUSES_BY_PRIORITY.inde
  * Chooses among all reports at once. Keeping the better of each pair would depend on their order, because a resignation
  * competes by time and the other causes by priority.
  */
-function chooseCause(reported: readonly Cause[]): Cause | undefined {
+function chooseCause(reported: readonly Cause[], freezes: readonly Outage[]): Cause | Stalled | undefined {
   // A node that missed a term names a leader that had already been replaced.
   const lastTerm = Math.max(...reported.map(({ term }) => term));
   const causes = reported
@@ -54,7 +65,34 @@ function chooseCause(reported: readonly Cause[]): Cause | undefined {
   if (first?.what === 'invited') return first;
   // A leader may resign because its followers froze, or after it froze itself. The later event is only a consequence.
   const earliestMs = Math.min(...causes.map(({ noticedAtMs }) => noticedAtMs));
-  return causes.find(({ what, noticedAtMs }) => what === 'resigned' && noticedAtMs === earliestMs) ?? first;
+  const earliest = causes.filter(({ noticedAtMs }) => noticedAtMs === earliestMs);
+  const resigned = earliest.find(({ what }) => what === 'resigned');
+  if (resigned !== undefined || first === undefined) return resigned;
+  // A leader forgets its resignation when it restarts. Its followers know only that they lost it, and would blame it.
+  const nodes = [...new Set(earliest.flatMap((cause) => nodesFrozenAt(cause, freezes)))];
+  const hadNoMajority = causes.some(({ voters }) => nodes.length * 2 >= voters);
+  const hadNoWitness = causes.every(({ by }) => nodes.includes(by));
+  return hadNoMajority || hadNoWitness ? { what: 'stalled', nodes } : first;
+}
+
+/** How long a node that resumes may take to process what happened during its freeze. */
+const RESUME_MS = 1_000;
+
+function nodesFrozenAt({ atMs, noticedAtMs }: Cause, freezes: readonly Outage[]): number[] {
+  return freezes
+    .filter(({ fromMs, toMs }) => fromMs <= noticedAtMs && atMs <= toMs + RESUME_MS)
+    .flatMap(({ nodes }) => nodes);
+}
+
+/** Returns null if the node does not know why the election started. */
+function causeOf(by: number, election: NodeSample['electionSteps'][number]): Cause | null {
+  const { atMs, term, voters, steps, transferredBy } = election;
+  const report = { by, atMs, noticedAtMs: atMs, voters };
+  if (transferredBy !== undefined) return { ...report, what: 'invited', node: transferredBy, term: term - 1 };
+  const [first, second] = steps;
+  if (first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) return null;
+  // The last heartbeat precedes even a resignation that caused the silence, which the node notices only on timeout.
+  return { ...report, ...first, noticedAtMs: atMs + (first.what === 'lastHeard' ? (second?.afterMs ?? 0) : 0) };
 }
 
 /** Adds the reports in `view`, and drops those from before `sinceMs` and the elections before `oldestTerm`. */
@@ -77,13 +115,12 @@ export function recordIncidents(
       if (earlier === undefined || (earlier.by !== id && atMs < earlier.atMs))
         reports.set(key, { ...incident, by: id, atMs });
     }
-    for (const { atMs, term, leader, steps } of sample?.electionSteps ?? []) {
-      if (leader !== null) tracedTerms.add(term);
-      const [first, second] = steps;
-      if (leader === null || first === undefined || !ELECTION_CAUSES_BY_PRIORITY.includes(first.what)) continue;
-      // The last heartbeat precedes even a resignation that caused the silence, which the node notices only on timeout.
-      const noticedAtMs = atMs + (first.what === 'lastHeard' ? (second?.afterMs ?? 0) : 0);
-      causes.set(term, new Map(causes.get(term)).set(id, { ...first, noticedAtMs }));
+    for (const election of sample?.electionSteps ?? []) {
+      const { term, leader } = election;
+      if (leader === null) continue;
+      tracedTerms.add(term);
+      const cause = causeOf(id, election);
+      if (cause !== null) causes.set(term, new Map(causes.get(term)).set(id, cause));
     }
   }
   return {
@@ -118,7 +155,7 @@ export function listIncidents(known: IncidentReports, elections: readonly Electi
     const mayBeRestart = lastTerm === 0 && !known.tracedTerms.has(term);
     lastTerm = term;
     if (mayBeRestart) continue;
-    const cause = chooseCause([...(known.causes.get(term)?.values() ?? [])]);
+    const cause = chooseCause([...(known.causes.get(term)?.values() ?? [])], listFreezes(known));
     const isItsTransfer = (each: IncidentReport) =>
       each.kind === 'transfer' && each.node === leader && each.term === term - 1;
     const transfer = cause?.what === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;
@@ -157,7 +194,12 @@ export function listLeaderless(
 
 type Description = Omit<Incident, 'atMs'>;
 
-function describeLeaderChange(leader: number, term: number, cause?: TraceStep, transfer?: IncidentReport): Description {
+function describeLeaderChange(
+  leader: number,
+  term: number,
+  cause?: Cause | Stalled,
+  transfer?: IncidentReport,
+): Description {
   const transferred = (from: number) => `Node ${from} transferred leadership to node ${leader}`;
   if (transfer !== undefined) return { kind: 'Transfer', text: `${transferred(transfer.by)}${reasonText(transfer)}.` };
   if (cause?.what === 'invited')
@@ -165,8 +207,9 @@ function describeLeaderChange(leader: number, term: number, cause?: TraceStep, t
   return { kind: 'Election', text: `Node ${leader} was elected leader for term ${term}${causeText(cause)}.` };
 }
 
-function causeText(cause: TraceStep | undefined): string {
+function causeText(cause: Cause | Stalled | undefined): string {
   if (cause === undefined) return '';
+  if (cause.what === 'stalled') return `, after ${nodesText(cause.nodes)} stalled`;
   if (cause.what === 'linkLost') return `, because the connection to node ${cause.node} was lost`;
   if (cause.what === 'lastHeard') return `, because node ${cause.node} stopped sending heartbeats`;
   return `, because node ${cause.node} lost contact with a majority and stepped down`;

@@ -14,6 +14,8 @@ export interface TracedElection {
   readonly leader: NodeId | null;
   /** The number of nodes that could vote. During a membership change, these are the old and the new voters. */
   readonly voters: number;
+  /** The previous leader, if the winner's vote request said that it had transferred leadership. */
+  readonly transferredBy?: NodeId | undefined;
   /** In chronological order. */
   readonly steps: ElectionStep[];
 }
@@ -93,6 +95,9 @@ interface ElectionTrace {
   readonly startMs: number;
   readonly atMs: number;
   readonly termBefore: number;
+  readonly leaderBefore: NodeId;
+  /** The node that has requested this node's vote as the target of a transfer from `leaderBefore`. */
+  transferTarget?: NodeId;
   readonly steps: ElectionStep[];
   /** The index of this node's first entry as leader; 0 if it is not the leader. */
   firstIndex: number;
@@ -131,9 +136,10 @@ export class ElectionTracer {
     ];
   }
 
-  #toTracedElection({ atMs, voters, steps }: ElectionTrace): TracedElection {
+  #toTracedElection({ atMs, voters, steps, termBefore, leaderBefore, transferTarget }: ElectionTrace): TracedElection {
     const { term, leader } = this.#core;
-    return { atMs, term, leader, voters, steps };
+    const wasTransfer = leader === transferTarget && term === termBefore + 1 && leaderBefore !== NO_NODE;
+    return { atMs, term, leader, voters, steps, transferredBy: wasTransfer ? leaderBefore : undefined };
   }
 
   beforeStep(): void {
@@ -152,7 +158,15 @@ export class ElectionTracer {
     const silentMs = cause === 'lastHeard' ? (this.#core.now - this.#timerStartedAtBefore) * this.#tickMs : 0;
     const startMs = this.#clock.monotonicMs() - silentMs;
     const atMs = this.#clock.wallMs() - silentMs;
-    this.#currentTrace = { startMs, atMs, termBefore: this.#termBeforeStep, steps: [], firstIndex: 0, voters: 0 };
+    this.#currentTrace = {
+      startMs,
+      atMs,
+      termBefore: this.#termBeforeStep,
+      leaderBefore: this.#leaderBeforeStep,
+      steps: [],
+      firstIndex: 0,
+      voters: 0,
+    };
     if (cause !== null)
       this.#currentTrace.steps.push({
         what: cause,
@@ -197,6 +211,7 @@ export class ElectionTracer {
 
   #addStepsForReceived(trace: ElectionTrace, message: Message): void {
     const { kind, from } = message;
+    if (kind === 'vote' && message.transfer) trace.transferTarget = from;
     // A grant carries the term of its request, which may be an earlier one. A rejection carries the sender's term.
     if (kind === 'preVoteReply' && isGranted(message)) this.#addStep(trace, 'agreed', from, message.term);
     else if (kind === 'preVoteReply') this.#addStep(trace, 'declined', from, termOfLastStep(trace, 'asked'));

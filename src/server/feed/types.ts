@@ -213,6 +213,7 @@ export const nodeSampleSchema = z.object({
     term: nonNegativeSchema,
     leader: z.nullable(nodeIdSchema),
     voters: nonNegativeSchema,
+    transferredBy: z.optional(nodeIdSchema),
     steps: boundedObjectArray(ELECTION_STEPS_MAX, {
       what: z.enum(ELECTION_EVENTS),
       node: nodeIdSchema,

@@ -99,6 +99,18 @@ describe('the incidents', () => {
     ]);
   });
 
+  it('show a transfer whose new leader has restarted, with the reason if the old leader still knows it', () => {
+    const voter = { electionSteps: [{ ...tracedElection(490, 5, 2, '0 chosen 2 5'), transferredBy: 1 }] };
+    const textWith = (oldLeader: Partial<NodeSample>) =>
+      incidentsIn([viewAt(1_000, oldLeader, {}, voter)], NODE_2_ELECTED);
+    expect(textWith({ incidents: [transferTo(2, 'requested', 510)] })).toEqual([
+      '500 Transfer: Node 1 transferred leadership to node 2, because an operator requested it.',
+    ]);
+    expect(textWith({})).toEqual([
+      '500 Transfer: Node 1 transferred leadership to node 2. See the log of node 1 for the reason.',
+    ]);
+  });
+
   it("are placed by their age, whatever the reporting node's clock says, and listed once", () => {
     const stalled = (ageMs: number) => ({
       incidents: [{ kind: 'stall', durationMs: 1_500, cpuMs: 1_400, atMs: 9e12, ageMs }],
@@ -164,6 +176,36 @@ describe("an election's cause", () => {
 
   it('is the silence of a leader that froze and resigned afterward', () => {
     expect(causeIn(lostAt(35_000, 'resigned'), lostAt(0, 'lastHeard'))).toBe('node 1 stopped sending heartbeats.');
+  });
+
+  describe('after the leader that resigned has restarted', () => {
+    const stalled = (sample: Partial<NodeSample>): Partial<NodeSample> => ({
+      ...sample,
+      incidents: [{ kind: 'stall', atMs: 4_000, ageMs: 46_000, durationMs: 12_000 }],
+    });
+    const textIn = (...samples: readonly Partial<NodeSample>[]) =>
+      incidentsIn([viewAt(50_000, ...samples)], NODE_2_ELECTED)[0]?.split('term 5')[1];
+
+    it.each(['linkLost', 'lastHeard'])('is the stall of the followers that woke up to %s', (what) => {
+      const woke = stalled(lostAt(16_020, what));
+      expect(textIn({}, woke, woke)).toBe(', after nodes 2 and 3 stalled.');
+      expect(textIn({}, woke)).toBe(', after node 2 stalled.');
+      expect(textIn(lostAt(4_300, 'resigned'), woke, woke)).toContain('node 1 lost contact with a majority');
+    });
+
+    it('is the stall of a majority, although a running follower missed the heartbeats', () => {
+      const ofFive = ({ electionSteps = [] }: Partial<NodeSample>) => ({
+        electionSteps: electionSteps.map((election) => ({ ...election, voters: 5 })),
+      });
+      const [woke, running] = [stalled(ofFive(lostAt(16_020, 'linkLost'))), ofFive(lostAt(4_250, 'lastHeard'))];
+      expect(textIn({}, woke, woke, woke, running)).toBe(', after nodes 2, 3 and 4 stalled.');
+    });
+
+    it('is not a stall that had ended earlier, or that left a majority running', () => {
+      const lost = ', because the connection to node 1 was lost.';
+      expect(textIn({}, stalled(lostAt(30_000, 'linkLost')), stalled({}))).toBe(lost);
+      expect(textIn({}, lostAt(5_000, 'linkLost'), stalled(lostAt(16_020, 'linkLost')))).toBe(lost);
+    });
   });
 
   it('does not blame an earlier leader, which a node that missed a term still remembers', () => {

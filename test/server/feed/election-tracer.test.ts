@@ -43,6 +43,19 @@ describe('the election tracer', () => {
     expect(lastOf(cluster, 1)[0]).toMatch(/^chosen/);
   });
 
+  it('records a transfer on every voter, but not for the election after it', async () => {
+    const cluster = await Cluster.start();
+    const transferrers = (ids: readonly number[]) => ids.map((id) => electionsOf(cluster, id).at(-1)?.transferredBy);
+    void cluster.replica(1).transferLeadership();
+    await cluster.run(ELECTION_MS);
+    const leader = cluster.leader();
+    const voters = cluster.ids.filter((id) => id !== leader);
+    expect(transferrers(voters)).toEqual([1, 1]);
+    cluster.kill(leader);
+    await cluster.run(ELECTION_MS);
+    expect(transferrers(voters)).toEqual([undefined, undefined]);
+  });
+
   it('records nothing if the old leader stays, or if a node only learns who the leader is', async () => {
     const cluster = await Cluster.start();
     cluster.partition(1, 3);
