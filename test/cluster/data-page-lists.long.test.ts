@@ -15,10 +15,11 @@ const breakOf = (page: Page, key: string) => lockRowOf(page, key).getByRole('but
 const questionOf = (page: Page) => page.locator('dialog h2').allTextContents();
 const fragmentOf = (page: Page) => page.evaluate<string>('decodeURIComponent(location.hash)');
 const boxesOf = async (rows: Locator) => Promise.all((await rows.all()).map((row) => row.boundingBox()));
+const numbered = (start: string, length: number) => Array.from({ length }, (_, i) => `${start}${100 + i}`);
 
 /** A poll starts only after the previous one has been rendered, and the first may predate the caller's writes. */
 async function untilPolled(page: Page) {
-  for (let polls = 0; polls < 2; polls++) await page.waitForRequest(/\/(items|locks)\?prefix=/);
+  for (let polls = 0; polls < 2; polls++) await page.waitForRequest(/\/(items|locks)\?prefix=[^&]*&limit=/);
 }
 
 async function pointAt(target: Locator) {
@@ -80,7 +81,7 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
       await change([`a${end}`, `c${end}`], [`f${end}`]);
       await untilPolled(page);
       expect(await page.locator('.rows a:hover').getAttribute('title')).toMatch(`${prefix}d`);
-      await see(page, '2 new rows waiting');
+      await see(page, '2 new rows');
       expect(await rowOf(page, `${prefix}f`).textContent()).toContain('gone');
       await page.mouse.move(0, 0);
       await see(page, '4 shown');
@@ -132,16 +133,54 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
       expect(await boxesOf(rowsOf(page))).toEqual(boxes);
     });
 
-    it('does not call an item gone that new rows have pushed to the next page', async () => {
-      const names = Array.from({ length: 100 }, (_, i) => `n${100 + i}`);
-      const { page, prefix, change } = await open('#prefix=@', names);
-      await rowOf(page, `${prefix}n199`).hover();
+    it.each([
+      ['an item', '#prefix=@', /^n199 .*left/],
+      ['a lock', LOCKS, /web-2/],
+    ])('keeps updating %s that new rows have pushed to the next page, until it is gone', async (_, address, text) => {
+      const { page, change } = await open(address, numbered('n', 100));
+      const row = rowsOf(page).last();
+      await row.hover();
+      const before = await row.textContent();
+      await change(['a']);
+      await change(['n199'], [], 'web-2 with a longer label');
+      await untilPolled(page);
+      await see(page, '1 new row');
+      expect(await row.textContent()).toMatch(text);
+      expect(await row.textContent()).not.toBe(before);
+      expect(await row.locator('button:disabled').count()).toBe(0);
+      await change([], ['n199']);
+      await row.getByText(/gone/i).waitFor();
+      expect(await row.locator('a[href], button:enabled').count()).toBe(0);
+    });
+
+    it('catches up when the pointer leaves, although Escape has put the focus on a row', async () => {
+      const { page, prefix, change } = await open(LOCKS, ['b', 'd']);
+      await breakOf(page, `${prefix}b`).click();
+      await page.keyboard.press('Escape');
+      await pointAt(lockRowOf(page, `${prefix}d`));
+      await page.mouse.move(0, 0);
       await change(['a']);
       await untilPolled(page);
-      expect(await rowsOf(page).last().textContent()).toBe('n199 on the next page');
-      await page.mouse.down();
-      await page.mouse.up();
-      expect(await fragmentOf(page)).toBe(`#key=${prefix}n199`);
+      expect(await rowsOf(page).count()).toBe(3);
+    });
+
+    it('offers to catch up while a key press holds the list', async () => {
+      const { page, prefix, change } = await open('#prefix=@', ['b']);
+      await rowOf(page, `${prefix}b`).click();
+      await page.mouse.move(0, 0);
+      await page.keyboard.press('Shift');
+      await change(['a']);
+      await button(page, 'Show 1 new row').click();
+      await see(page, '2 shown');
+    });
+
+    it.each([1280, 840, 390])("shows the whole of a lock's holder at %i px", async (width) => {
+      const { page, change } = await open(LOCKS, ['a'], { viewport: { width, height: 844 } });
+      await change(['a'], [], 'billing-worker-7d9f8c6b5d-x2k4q.prod.internal:41233');
+      await see(page, ':41233');
+      const clipped = `[...document.querySelectorAll('.holder, .holder *')].filter(
+        (each) => each.scrollWidth > each.clientWidth || each.scrollHeight > each.clientHeight).length`;
+      expect(await page.evaluate(clipped)).toBe(0);
     });
   });
 
@@ -153,7 +192,7 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
       await untilPolled(page);
       await page.keyboard.press('ArrowDown');
       expect(await fragmentOf(page)).toBe(`#key=${prefix}f`);
-      await see(page, '2 new rows waiting');
+      await see(page, '2 new rows');
       await page.keyboard.press('/');
       await expect.poll(() => page.locator('.rows bdi').allTextContents()).toEqual(['a', 'c', 'f']);
     });
@@ -186,6 +225,33 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
       await see(page, '2 shown');
     });
 
+    it('says that more than a page of rows is waiting, on a button that covers no breadcrumb', async () => {
+      const { page, change } = await open('#prefix=@users:profiles:eu:1:', ['users:profiles:eu:1:z'], PHONE);
+      const boxes = await boxesOf(rowsOf(page));
+      for (const start of ['a', 'b']) await change(numbered(`users:profiles:eu:1:${start}`, 100));
+      await untilPolled(page);
+      const catchUp = page.locator('.summary button');
+      const [crumbs, box] = await Promise.all([page.locator('.breadcrumbs').boundingBox(), catchUp.boundingBox()]);
+      expect.soft(await catchUp.textContent()).toBe('Show 100+ new rows');
+      expect(box?.x).toBeGreaterThanOrEqual((crumbs?.x ?? 0) + (crumbs?.width ?? 0));
+      expect(await boxesOf(rowsOf(page))).toEqual(boxes);
+    });
+
+    it('shows the item that the user has created, and holds the rows again', async () => {
+      const { page, prefix, change } = await open('#prefix=@', ['b'], {
+        ...PHONE,
+        viewport: { width: 1024, height: 768 },
+      });
+      await page.getByRole('link', { name: 'New item' }).tap();
+      await field(page, 'Key').fill(`${prefix}mine`);
+      await page.getByRole('button', { name: /^(Create|Save)/ }).tap();
+      await expect.poll(() => fragmentOf(page), { timeout: 60_000 }).toBe(`#key=${prefix}mine`);
+      await untilPolled(page);
+      expect(await page.locator('.rows bdi').allTextContents()).toEqual(['b', 'mine']);
+      await change(['a']);
+      await button(page, 'Show 1 new row').waitFor();
+    });
+
     it('catches up while an item hides the list', async () => {
       const { page, prefix, change } = await open('#prefix=@', ['b'], PHONE);
       await rowOf(page, `${prefix}b`).tap();
@@ -197,7 +263,7 @@ describe.skipIf(!hasBrowser)(`the data page, while rows come and go (skipped wit
     });
 
     it('starts the next page after the rows on screen, and so skips none that are waiting', async () => {
-      const names = Array.from({ length: 103 }, (_, i) => `n${100 + i}`);
+      const names = numbered('n', 103);
       const { page, change } = await open('#prefix=@', names, PHONE);
       await change([], ['n100']);
       await button(page, 'Show 1 new row').waitFor();

@@ -30,10 +30,10 @@ export function KeyList({ route, rows }: { route: Route; rows: readonly Row[] })
   return (
     <ul class="rows">
       {rows.map((row) => (
-        <li key={row.key} data-absence={row.absence}>
+        <li key={row.key} data-gone={row.isGone}>
           <a
             class={row.kind === 'folder' ? 'folder' : undefined}
-            {...(row.absence !== 'gone' && { href: linkOf(row) })}
+            {...(!row.isGone && { href: linkOf(row) })}
             title={keyText(row.key)}
             tabIndex={row === tabStop ? 0 : -1}
             aria-current={isOpen(row)}
@@ -47,7 +47,7 @@ export function KeyList({ route, rows }: { route: Route; rows: readonly Row[] })
 }
 
 function detailsOf(row: Row): string {
-  if (row.absence) return row.absence === 'gone' ? 'gone' : 'on the next page';
+  if (row.isGone) return 'gone';
   if (row.kind !== 'item') return row.kind;
   return `${row.ttl === null ? '' : `${ttlText(row.ttl)} left · `}${bytesText(row.size)}`;
 }

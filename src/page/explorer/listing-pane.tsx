@@ -2,16 +2,9 @@ import { useRef } from 'preact/hooks';
 import { formatCountWithNoun } from '../../base/format.ts';
 import { keyText } from '../store/bytes.ts';
 import { covers } from '../store/identity.ts';
-import {
-  EMPTY_LISTING,
-  isSearchTooLong,
-  KEY_BYTES_MAX,
-  type Listing,
-  readListing,
-  startListing,
-} from '../store/reads.ts';
+import { EMPTY_LISTING, isSearchTooLong, KEY_BYTES_MAX, readListing, startListing } from '../store/reads.ts';
 import { changeRoute, linkTo, type Route } from '../store/route.ts';
-import { type ShownRows, showRows } from '../store/rows.ts';
+import { type Row, type ShownRows, showRows, withDisplacedRows } from '../store/rows.ts';
 import { Button } from './button.tsx';
 import { Breadcrumbs, KeyList } from './key-list.tsx';
 import { LockTable } from './lock-table.tsx';
@@ -22,19 +15,33 @@ import { useHeldRows } from './use-held-rows.ts';
 import { type Polled, usePoll } from './use-poll.ts';
 import { replaceRoute } from './use-route.ts';
 
-/** Polls the route's page of keys or locks. */
-export function useListing({ route, identity, send }: Omit<PageProps, 'view' | 'dispatch'>, revision: number) {
-  const start = startListing(route, identity.grants.read);
-  return usePoll<Listing>(JSON.stringify(start), revision, (signal, _, onProgress) =>
-    readListing(send, start, signal, onProgress),
-  );
+interface PolledRows extends Polled<ShownRows> {
+  /** Tells the next poll which rows to keep current, even if they are no longer on the route's page. */
+  readonly onScreen: { current: readonly Row[] };
 }
 
-export function ListingPane(props: PageProps & { polled: Polled<Listing>; title: string }) {
+/** Polls the route's page of keys or locks. */
+export function useListing(
+  { route, identity, send }: Omit<PageProps, 'view' | 'dispatch'>,
+  revision: number,
+): PolledRows {
+  const onScreen = useRef<readonly Row[]>([]);
+  const start = startListing(route, identity.grants.read);
+  const polled = usePoll<ShownRows>(JSON.stringify(start), revision, async (signal, _, onProgress) => {
+    const listing = await readListing(send, start, signal, (partial) => onProgress(showRows(partial, false)));
+    return withDisplacedRows(showRows(listing, true), onScreen.current, (key) => {
+      const later = startListing({ ...route, pages: [key] }, identity.grants.read);
+      return readListing(send, later, signal, () => onProgress(showRows(listing, false)));
+    });
+  });
+  return { ...polled, onScreen };
+}
+
+export function ListingPane(props: PageProps & { polled: PolledRows; title: string }) {
   const { route, polled, title } = props;
   const results = useRef<HTMLDivElement>(null);
-  const latest = showRows(polled.last?.data ?? EMPTY_LISTING, polled.last !== undefined && !polled.last.isPartial);
-  const shown = useHeldRows(latest, results);
+  const shown = useHeldRows(polled.last?.data ?? showRows(EMPTY_LISTING, false), results, route.key);
+  polled.onScreen.current = shown.rows;
   const { rows, next, isComplete } = shown;
   const isLocks = route.view === 'locks';
   const hasPrevious = route.pages.length > 0;
@@ -50,7 +57,7 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
         <small>
           {polled.state === 'loading' && route.match ? 'Searching…' : rows.length > 0 && `${rows.length} shown`}
         </small>
-        <WaitingRows {...shown} />
+        {shown.isOutdated && <Button onClick={shown.catchUp}>{catchUpText(shown)}</Button>}
       </div>
       <div ref={results} class="results">
         {rows.length > 0 && (isLocks ? <LockTable {...props} rows={rows} /> : <KeyList route={route} rows={rows} />)}
@@ -72,11 +79,9 @@ export function ListingPane(props: PageProps & { polled: Polled<Listing>; title:
   );
 }
 
-function WaitingRows({ waiting, isOutdated, catchUp }: ShownRows & { catchUp: (() => void) | null }) {
-  const newRows = formatCountWithNoun(waiting, 'new row');
-  if (catchUp && isOutdated)
-    return <Button onClick={catchUp}>{waiting > 0 ? `Show ${newRows}` : 'Update the list'}</Button>;
-  return waiting > 0 ? <strong>{newRows} waiting</strong> : null;
+function catchUpText({ waiting, hasMoreWaiting }: ShownRows): string {
+  if (waiting === 0) return 'Update the list';
+  return `Show ${hasMoreWaiting ? `${waiting}+ new rows` : formatCountWithNoun(waiting, 'new row')}`;
 }
 
 function NoRows({ route, identity }: PageProps) {

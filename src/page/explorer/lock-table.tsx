@@ -3,12 +3,11 @@ import { keyText } from '../store/bytes.ts';
 import { ttlText } from '../store/formatting.ts';
 import { covers } from '../store/identity.ts';
 import { linkTo, routeOfKey } from '../store/route.ts';
-import type { Row } from '../store/rows.ts';
+import { hasOutgrown, type Row } from '../store/rows.ts';
 import { Button } from './button.tsx';
 import type { PageProps } from './props.ts';
 
 const COLUMNS = ['Lock', 'Holder', 'Waiters', 'Expires in', 'Token'];
-const ABSENCE_TEXTS = { gone: 'Gone: no longer held', onNextPage: 'On the next page' };
 
 export function LockTable({ rows, ...props }: PageProps & { rows: readonly Row[] }) {
   return (
@@ -28,20 +27,24 @@ export function LockTable({ rows, ...props }: PageProps & { rows: readonly Row[]
   );
 }
 
-/** An absent lock keeps its cells and its button, so that the row keeps its height and the focus. */
+/** A lock that is gone keeps its cells and its button, so that the row keeps its height and the focus. */
 function LockRow({ route, identity, view, dispatch, lock }: PageProps & { lock: Row & { kind: 'lock' } }) {
-  const { key, label, token, absence } = lock;
+  const { key, label, token, isGone = false } = lock;
   const holder = keyText(label);
-  const ifListed = (text: string) => (absence ? UNKNOWN_PLACEHOLDER : text);
+  const ifListed = (text: string) => (isGone ? UNKNOWN_PLACEHOLDER : text);
   return (
-    <tr data-absence={absence}>
+    <tr data-gone={lock.isGone}>
       <th scope="row">
-        <a {...(absence !== 'gone' && { href: linkTo(routeOfKey(route, key)) })} tabIndex={0}>
+        <a {...(!isGone && { href: linkTo(routeOfKey(route, key)) })} tabIndex={0}>
           {keyText(key)}
         </a>
       </th>
-      <td class="holder" title={absence ? undefined : holder}>
-        {absence ? ABSENCE_TEXTS[absence] : holder || <small>No label</small>}
+      <td class="holder" title={isGone ? undefined : holder}>
+        <div data-sizing={keyText(lock.sizingLabel)}>
+          <div class={!isGone && hasOutgrown(lock) ? 'outgrown' : undefined}>
+            <bdi>{isGone ? 'Gone' : holder || <small>No label</small>}</bdi>
+          </div>
+        </div>
       </td>
       <td data-label="Waiters">{ifListed(countText(lock.waiters))}</td>
       <td data-label="Expires in">{ifListed(ttlText(lock.ttl))}</td>
@@ -50,7 +53,7 @@ function LockRow({ route, identity, view, dispatch, lock }: PageProps & { lock: 
         {covers(identity.grants.write, key) && (
           <Button
             class="danger"
-            disabled={view.isBusy || absence !== undefined}
+            disabled={view.isBusy || isGone}
             onClick={() => dispatch({ kind: 'break', key, label, token })}
           >
             Break

@@ -23,7 +23,7 @@ export function Toolbar({ route, rows, isComplete }: { route: Route; rows: reado
     searched.current = null;
   }, [current]);
   useLayoutEffect(() => {
-    const firstKeyOf = (kind: Row['kind']) => rows.find((row) => row.kind === kind && row.absence !== 'gone')?.key;
+    const firstKeyOf = (kind: Row['kind']) => rows.find((row) => row.kind === kind && !row.isGone)?.key;
     const [key, prefix] = [firstKeyOf('item'), firstKeyOf('folder')];
     if (entered !== current || !(key || isComplete)) return;
     setEntered(null);
