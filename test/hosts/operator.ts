@@ -66,6 +66,10 @@ export async function follow(page: string, heading: string): Promise<string> {
   return output;
 }
 
+/** The backup guide's commands that restore `file` onto the machines. */
+export const restoreBlock = (file: string) =>
+  blocksOf('backup-and-restore', 'Restore with push.sh').join('\n').replace('FILE', file);
+
 export const status = async () => JSON.parse(await operate('raftkv status --wait --strict --json 2>/dev/null'));
 
 export async function download(release: 'previous' | 'current', path = TARBALL): Promise<void> {

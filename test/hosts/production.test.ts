@@ -11,6 +11,7 @@ import {
   nextReport,
   ON_MACHINE,
   operate,
+  restoreBlock,
   runAsSteps,
   status,
   untilArchived,
@@ -173,8 +174,8 @@ describe('an operator who follows the guides', () => {
     const nodes = ['db-1', 'db-3', 'db-4'];
     await Promise.all(nodes.map((host) => hosts.reimage(host)));
     for (const host of nodes) await operate(`ssh-keygen -R ${host}`);
-    await follow('backup-and-restore', 'Restore with push.sh');
-    await follow('backup-and-restore', 'Restore onto new machines');
+    await operate(blocksOf('backup-and-restore', 'Find the newest data')[0]);
+    await operate(restoreBlock('archive.snapshot'));
     // Calls fail during the outage, and the archive may lack the writes after the marker.
     expect((await nextReport?.())?.lowest).toBeGreaterThan(before?.count ?? Number.NaN);
     expect(await status()).toMatchObject({ voters: [1, 3, 4] });

@@ -10,7 +10,9 @@ import {
   hosts,
   installCluster,
   invocationOn,
+  nextReport,
   operate,
+  restoreBlock,
   runAsSteps,
   status,
   TARBALL,
@@ -68,5 +70,16 @@ describe('an operator of the previous release', () => {
     await operate('raftkv upgrade finish');
     expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: highestSupportedLevel() } }));
     await untilArchived('finished');
+  });
+
+  it('rolls back a finished upgrade by restoring with the previous package', async () => {
+    await download('previous');
+    await operate(`sudo sh -c 'umask 022 && npm install --global --ignore-scripts ../${TARBALL}'`);
+    await expectChangeTo(previousVersion, async () => {
+      await operate(restoreBlock('before-upgrade.snapshot'));
+      await operate('./push.sh --restart backup-1');
+    });
+    // The application sees the outage, and its counter goes back.
+    expect((await nextReport?.())?.lost).toBeGreaterThan(0);
   });
 });
