@@ -249,7 +249,7 @@ describe('a restore', () => {
       cause: "another cluster's backup",
       fault: `mkdir offsite; cd offsite; raftkv init --cluster shop-2 --nodes 1
         raftkv snapshot restore ../backup.snapshot; cp raftkv-data/node-1/snapshots/* ../backup.snapshot`,
-      message: /^Not an intact backup of shop/m,
+      message: /^Not a backup of shop/m,
     },
     {
       cause: "another cluster's machine",

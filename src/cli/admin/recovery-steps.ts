@@ -52,10 +52,17 @@ export function describeRecoveryAdvice({ nodes, steps }: RecoveryAdvice, width: 
 /** Says what to do about a cluster that has no leader, but is not known to have lost data. Empty if it has a leader. */
 export function describeNextStep({ clusterId, reports, voters, leader }: ClusterState, width: number): string {
   if (leader !== 0) return '';
-  const down = voters.filter((id) => !reports.some(({ node, response }) => node.id === id && response !== null));
-  const up = filterByClusterId(reports, clusterId).filter(({ node, response }) => response && voters.includes(node.id));
+  // A restored node is the only voter until its members have joined.
+  const isRestored = filterByClusterId(reports, clusterId).some(
+    ({ response }) => response?.reasonCode === 'awaitingMembers',
+  );
+  const members = isRestored ? reports.map(({ node }) => node.id) : voters;
+  const down = members.filter((id) => !reports.some(({ node, response }) => node.id === id && response !== null));
+  const up = filterByClusterId(reports, clusterId).filter(
+    ({ node, response }) => response && members.includes(node.id),
+  );
   const step =
-    down.length > 0 && up.length * 2 <= voters.length
+    down.length > 0 && up.length * 2 <= members.length
       ? `start ${nodesText(down)}, or make ${down.length === 1 ? 'it' : 'them'} reachable. The cluster resumes by itself once a majority is up with its data.`
       : 'fix the health problems above. An election needs no action: `raftkv status --wait 30` waits for it.';
   return `\n${fitLine(`Next step: ${step}`, width)}\n${fitLine(LOST_MACHINES_ADVICE, width)}\n`;

@@ -114,8 +114,8 @@ function describeForeignNode(node: ForeignNode, leader: number): string {
   const guide = 'see docs/guides/troubleshooting.md, "Cluster id mismatch"';
   if (leader === 0) return `${cause}; ${guide}`;
   return (
-    `${cause}. To give it the data of node ${leader}, stop node ${id}, move its data directory away, and start it. ` +
-    `Keep that directory, which may have writes that node ${leader} lacks; ${guide}`
+    `${cause}. First decide whose data to keep: node ${leader} may lack writes of node ${id}, or have started empty. ` +
+    `To give node ${id} the data of node ${leader}, stop node ${id}, move its data directory away, and start it; ${guide}`
   );
 }
 

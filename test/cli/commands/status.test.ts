@@ -287,6 +287,7 @@ describe('raftkv status', () => {
     const { output } = await status([restored, null, null]);
     expect(output).toMatch(/^1 .* starting /m);
     expect(output).not.toContain('lost data');
+    expect(output).toContain('Next step: start nodes 2 and 3,');
   });
 
   it('does not read an unbounded response', async () => {
