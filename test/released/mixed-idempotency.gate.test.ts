@@ -113,10 +113,15 @@ async function takeTurns(job: string, first: Server, second: Server): Promise<Te
     await start(standby);
     await cluster.kill(await cluster.leader());
     await cluster.heal();
-    await untilRun(active, Date.now());
+    const { dueMs } = await untilRun(active, Date.now());
     // A successor with a shorter period must not make up its runs for this time.
     await setTimeout(active.periodMs / 2);
-    terms.push({ periodMs: active.periodMs, afterMs, untilMs: Date.now() });
+    // And one with a longer period makes up only its own runs, so the term ends with a run that has been seen.
+    terms.push({
+      periodMs: active.periodMs,
+      afterMs,
+      untilMs: standby.periodMs > active.periodMs ? dueMs : Date.now(),
+    });
     await active.send({ kind: 'stopJob' });
     if (terms.length <= TAKEOVERS) continue;
     await untilRun(standby, Date.now());
