@@ -26,10 +26,9 @@ const LOST_MACHINES_ADVICE =
 
 /** Returns null unless voters have lost data and no majority is intact. */
 export function findRecoveryAdvice(config: Config, state: ClusterState): RecoveryAdvice | null {
-  const { clusterId, reports, voters, leader } = state;
+  const { reports, voters, leader } = state;
   // A restored cluster has no vote before its members have joined, but has lost nothing.
-  if (filterByClusterId(reports, clusterId).some(({ response }) => response?.reasonCode === 'awaitingMembers'))
-    return null;
+  if (isAwaitingMembers(state)) return null;
   const replicas = reports.flatMap(({ node, response }) => (voters.includes(node.id) && response?.replica) || []);
   const lost = replicas.filter(({ lifecycle }) => lifecycle !== 'normal').map(({ nodeId }) => nodeId);
   // The nodes of a new cluster have no data either.
@@ -50,13 +49,11 @@ export function describeRecoveryAdvice({ nodes, steps }: RecoveryAdvice, width: 
 }
 
 /** Says what to do about a cluster that has no leader, but is not known to have lost data. Empty if it has a leader. */
-export function describeNextStep({ clusterId, reports, voters, leader }: ClusterState, width: number): string {
+export function describeNextStep(state: ClusterState, width: number): string {
+  const { clusterId, reports, voters, leader } = state;
   if (leader !== 0) return '';
   // A restored node is the only voter until its members have joined.
-  const isRestored = filterByClusterId(reports, clusterId).some(
-    ({ response }) => response?.reasonCode === 'awaitingMembers',
-  );
-  const members = isRestored ? reports.map(({ node }) => node.id) : voters;
+  const members = isAwaitingMembers(state) ? reports.map(({ node }) => node.id) : voters;
   const down = members.filter((id) => !reports.some(({ node, response }) => node.id === id && response !== null));
   const up = filterByClusterId(reports, clusterId).filter(
     ({ node, response }) => response && members.includes(node.id),
@@ -66,4 +63,8 @@ export function describeNextStep({ clusterId, reports, voters, leader }: Cluster
       ? `start ${nodesText(down)}, or make ${down.length === 1 ? 'it' : 'them'} reachable. The cluster resumes by itself once a majority is up with its data.`
       : 'fix the health problems above. An election needs no action: `raftkv status --wait 30` waits for it.';
   return `\n${fitLine(`Next step: ${step}`, width)}\n${fitLine(LOST_MACHINES_ADVICE, width)}\n`;
+}
+
+function isAwaitingMembers({ reports, clusterId }: ClusterState): boolean {
+  return filterByClusterId(reports, clusterId).some(({ response }) => response?.reasonCode === 'awaitingMembers');
 }
