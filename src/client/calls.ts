@@ -76,9 +76,9 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string, sender
 const loadingContext = new AsyncResource('raftkv.background');
 
 /**
- * For renewals and polls, which outlive the request that has taken a lock, and must not be traced as a part of it. Their
- * timers keep that request's context, because an application's wrapper may need it. A poll through a wrapper therefore
- * stays in that context: it looks like any other `getMany`.
+ * For renewals and polls, which outlive the request that has taken a lock, and must not be traced as a part of it.
+ * Their timers keep that request's context, because an application's wrapper may need it. A poll through a wrapper
+ * therefore stays in that context: it looks like any other `getMany`.
  */
 export function inBackground(run: RunCall): RunCall {
   return (...call) => loadingContext.runInAsyncScope(() => run(...call));

@@ -22,8 +22,8 @@ export interface PeriodOptions {
   /** Stops the job on this server. A run whose commit has not been sent is left to another server. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Called when a run fails, which is then retried. It is awaited, and if it throws, `runEveryPeriod` rejects with that error. By default,
-   * the failure is emitted as a process warning.
+   * Called when a run fails, which is then retried. It is awaited, and if it throws, `runEveryPeriod` rejects with that
+   * error. By default, the failure is emitted as a process warning.
    */
   readonly onError?: ((error: unknown) => unknown) | undefined;
 }

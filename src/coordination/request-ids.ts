@@ -1,4 +1,6 @@
-/** What `runOnce` and `charge` share: the options that name a request, and the errors that tell its caller what to do. */
+/**
+ * What `runOnce` and `charge` share: the options that name a request, and the errors that tell its caller what to do.
+ */
 import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { CallOptions } from '../client/api.ts';
 import { asRequired, type OptionRules, SECONDS_RULE, SIGNAL_RULE } from '../client/arguments.ts';

@@ -1,4 +1,7 @@
-/** What docs/guides/counters.md promises of `charge` beyond its trials: on a real cluster, at a quota, and for reused ids. */
+/**
+ * What docs/guides/counters.md promises of `charge` beyond its trials: on a real cluster, at a quota, and for reused
+ * ids.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

@@ -18,7 +18,9 @@ interface ClusterState {
   readonly healthProblems: readonly Problem[];
 }
 
-/** Waiting resolves none of these, and their effects look like progress, such as a node that is about to get its data. */
+/**
+ * Waiting resolves none of these, and their effects look like progress, such as a node that is about to get its data.
+ */
 const ROOT_CAUSE_CODES: readonly CauseCode[] = ['clusterIdMismatch', 'overlookedData'];
 
 const POLL_INTERVAL_MS = 250;

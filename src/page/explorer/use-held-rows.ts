@@ -10,7 +10,9 @@ import { holdRows, type ShownRows } from '../store/rows.ts';
  */
 export function useHeldRows(latest: ShownRows, list: RefObject<HTMLElement | null>, openKey: Bytes) {
   const shown = useRef(latest);
-  /** The focus also lands on a row when a mouse user closes a dialog with Escape, which must not hold the list for good. */
+  /**
+   * The focus also lands on a row when a mouse user closes a dialog with Escape, which must not hold the list for good.
+   */
   const usesKeyboard = useRef(true);
   /** The last open item that has had its row. */
   const revealedKey = useRef(openKey);

@@ -18,7 +18,9 @@ export const HISTORY_WINDOW_MS = 10 * 60 * 1000;
 const POINT_INTERVAL_MS = 900;
 /** A sample's time is computed anew from each view, so the same sample can look this much newer in the next one. */
 const SAMPLE_TIME_ERROR_MS = 100;
-/** If no view arrives for this long, the charts show a gap. Samples that are further apart cannot date their requests. */
+/**
+ * If no view arrives for this long, the charts show a gap. Samples that are further apart cannot date their requests.
+ */
 const CHART_GAP_THRESHOLD_MS = 3_500;
 /** Quantiles are computed over this period, because a single second may have too few requests to be meaningful. */
 const QUANTILE_WINDOW_MS = 5_000;

@@ -91,7 +91,9 @@ export class MetricsHistoryRecorder {
     };
   }
 
-  /** Steps are missed while the process is paused. The requests in `point` were served before that, so it comes first. */
+  /**
+   * Steps are missed while the process is paused. The requests in `point` were served before that, so it comes first.
+   */
   #pointsWith(point: Point | null, missedSteps: number): MetricsHistoryReport['points'] {
     const length = Math.min(missedSteps, HISTORY_POINTS_MAX + 1);
     return [...this.#points, point, ...Array.from({ length }, () => null)];

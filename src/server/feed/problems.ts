@@ -92,7 +92,10 @@ export type ForeignNode = { readonly id: number } & (
   | { readonly refusal: string }
 );
 
-/** Names the foreign nodes first. Each of their peers reports the same mismatch, without knowing which side has a leader. */
+/**
+ * Names the foreign nodes first. Each of their peers reports the same mismatch, without knowing which side has a
+ * leader.
+ */
 export function withForeignNodes(
   reported: readonly Problem[],
   foreign: readonly ForeignNode[],

@@ -187,7 +187,8 @@ export class User {
       if (kind === 'undo') expect(says).toContain('raftkv undo');
       return;
     }
-    // Text that was typed over the user's own write now replaces what Undo has restored, unless that is another client's.
+    // Text that was typed over the user's own write now replaces what Undo has restored, unless that is another
+    // client's.
     const isOwnValue = this.#undoable?.kind === 'delete' || this.#undoable?.edits.value !== undefined;
     if (kind === 'undo' && isOwnValue && effect.after?.value === this.#undoable?.seen) this.#seen = effect.after?.value;
     if (kind === 'break' || kind === 'undo') return;

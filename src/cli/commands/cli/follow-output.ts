@@ -3,7 +3,9 @@ import { waitForReader } from '../../terminal/backpressure.ts';
 import { printWarning } from '../../terminal/command.ts';
 
 const CONNECTION_CHECK_INTERVAL_MS = 1_000;
-/** An outage is reported once it has lasted for this many checks, which a failover does not. A denial needs only one. */
+/**
+ * An outage is reported once it has lasted for this many checks, which a failover does not. A denial needs only one.
+ */
 const OUTAGE_CHECKS_MIN = 6;
 
 /**

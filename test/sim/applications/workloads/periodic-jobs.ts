@@ -6,7 +6,8 @@ import type { Stage, Workload } from '../stage.ts';
 
 /**
  * All applications run one periodic job, and restart it now and then, in most runs with another period. Each execution
- * writes a key of its own, so the stored keys show which executions have committed, and their cas uniques in what order.
+ * writes a key of its own, so the stored keys show which executions have committed, and their cas uniques in what
+ * order.
  */
 
 /** One call of `runEveryPeriod`. */
