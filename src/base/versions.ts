@@ -29,7 +29,7 @@ interface VersionSupport {
 
 /** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const supportedVersions: VersionSupport = {
-  protocolMin: 11,
+  protocolMin: 12,
   protocolMax: 12,
   logLevels: [FIRST_LEVEL, 5, 6, 7, 8, 10, 11, 12],
 };

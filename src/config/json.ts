@@ -38,8 +38,6 @@ const SYNTAX_REMEDIES: Readonly<Record<Dialect, string>> = {
 
 export interface ParsedJson {
   readonly value: unknown;
-  /** The text with spaces in place of its comments and trailing commas, so that every value keeps its line. */
-  readonly strictText: string;
   /** The names that appear more than once, of which `value` has only the last. */
   readonly duplicates: readonly JsonPath[];
   lineOf(path: JsonPath): number;
@@ -90,8 +88,8 @@ export function parseJson(text: string, name: string, dialect: Dialect = 'json')
     },
   };
   visit(text, visitor, { disallowComments: isStrict, allowTrailingComma: !isStrict });
-  const strictText = isStrict ? text : toStrictJson(text);
-  return { value: JSON.parse(strictText), strictText, duplicates, lineOf: (path) => lineWithin(root, path) };
+  const value: unknown = JSON.parse(isStrict ? text : toStrictJson(text));
+  return { value, duplicates, lineOf: (path) => lineWithin(root, path) };
 }
 
 /** `text` must be valid. */
@@ -106,7 +104,7 @@ function toStrictJson(text: string): string {
     const isComment = token.startsWith('/');
     if ((token === '}' || token === ']') && tokens[previous] === ',') tokens[previous] = ' ';
     if (!isComment && token.trim() !== '') previous = tokens.length;
-    tokens.push(isComment ? token.replace(/[^\r\n]/g, ' ') : token);
+    tokens.push(isComment ? ' ' : token);
   }
   return tokens.join('');
 }

@@ -104,8 +104,8 @@ interface PermissionsFile {
     readonly users: ReadonlyMap<string, UserEntry>;
     readonly quotas: ReadonlyMap<string, QuotaEntry>;
   };
-  /** The file without its comments and trailing commas. */
-  readonly strictText: string;
+  /** The content that was validated. The file may have changed since. */
+  readonly text: string;
   readonly warnings: readonly string[];
 }
 
@@ -119,7 +119,7 @@ export function readPermissionsFile(
   { tls, limits }: Pick<Config, 'tls' | 'limits'>,
 ): PermissionsFile {
   const text = readText(path);
-  const { value: raw, strictText, lineOf, duplicates } = parseJson(text, `the permissionsFile ${path}`, 'jsonc');
+  const { value: raw, lineOf, duplicates } = parseJson(text, `the permissionsFile ${path}`, 'jsonc');
   // `$schema` is only for editors.
   if (typeof raw === 'object' && raw !== null) Reflect.deleteProperty(raw, '$schema');
   if (countMisplacedValues(raw) > MISPLACED_VALUES_MAX) {
@@ -151,7 +151,7 @@ export function readPermissionsFile(
   ];
   return {
     permissions: { enforce, users, quotas },
-    strictText,
+    text,
     warnings: warnings.map((warning) => printable(`permissionsFile: ${warning}`)),
   };
 }

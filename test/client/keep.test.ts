@@ -4,7 +4,6 @@ import type { Client, SetOptions } from '../../src/client/api.ts';
 import { connectPatiently, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
-import { clientOf, fakeNode } from './fake-node.ts';
 
 const START_MS = 1_800_000_000_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -152,17 +151,5 @@ describe('update', () => {
       await client.update('k', (text) => `${text}y`, options);
       expect(await client.getItem('k')).toMatchObject(item);
     }
-  });
-});
-
-describe('keepTtl in a cluster whose upgrade is not finished', () => {
-  it('names the command that finishes it', async () => {
-    const rejection = 'OK\r\nNOT_COMMITTED 1 SERVER_ERROR cannot keep the TTL: an upgrade is not finished\r\n';
-    const node = await fakeNode((socket) => socket.write(rejection));
-    const writing = clientOf([node]).set('k', 'x', { keepTtl: true });
-    await expect(writing).rejects.toMatchObject({
-      code: 'REQUEST_REFUSED',
-      remedy: expect.stringContaining('upgrade finish'),
-    });
   });
 });

@@ -4,7 +4,6 @@ import {
   memcachedModel,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
-import type { BoundRules } from './bound-rules.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -35,7 +34,6 @@ export class Client {
   readonly #world: World;
   readonly #plan: Plan;
   readonly #random: Random;
-  readonly #boundRules: BoundRules;
   readonly #nodes: readonly SimNode[];
   readonly #history: History;
   readonly #workload: Workload;
@@ -58,7 +56,6 @@ export class Client {
     random: Random,
     nodes: readonly SimNode[],
     history: History,
-    boundRules: BoundRules,
     flushes: boolean,
   ) {
     this.id = id;
@@ -67,7 +64,6 @@ export class Client {
     this.#random = random;
     this.#nodes = nodes;
     this.#history = history;
-    this.#boundRules = boundRules;
     this.#workload = { keys: plan.keys, flushes, currentKey: (keyId) => history.currentKey(keyId) };
     this.#nodeAt = id % nodes.length;
     this.#takeNewOwnKey();
@@ -203,7 +199,7 @@ export class Client {
     this.served++;
     const output = outputOf(input, reply);
     if (output.kind === 'value' && output.unique !== null) this.#uniques.set(input.key, output.unique);
-    this.#history.record(this.id, this.#boundRules.withRules(input, call, true), output, call);
+    this.#history.record(this.id, input, output, call);
     if (input.key === this.#ownKey) this.#checkOwn(input, output);
   }
 
@@ -212,7 +208,7 @@ export class Client {
     if (input.key === this.#ownKey) this.#takeNewOwnKey();
     if (input.kind === 'get' || input.kind === 'gets' || input.kind === 'gat' || input.kind === 'gats') return;
     if (input.kind === 'touch') return;
-    this.#history.record(this.id, this.#boundRules.withRules(input, call, false), undefined, call);
+    this.#history.record(this.id, input, undefined, call);
   }
 
   #disconnect(why: string): void {

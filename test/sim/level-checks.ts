@@ -6,7 +6,6 @@ import { ENTRY_HEADER_BYTES, readClusterLevel } from '../../src/raft/state/entry
 import type { Effects, Entry, NodeId } from '../../src/raft/state/types.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Binary } from './binaries.ts';
-import { BoundRules } from './bound-rules.ts';
 import type { Incarnation } from './incarnation.ts';
 import { committedIn } from './member-checks.ts';
 import type { Network } from './network.ts';
@@ -28,7 +27,6 @@ interface PeerVersion {
 }
 
 export class LevelChecks {
-  readonly boundRules: BoundRules;
   readonly #world: World;
   readonly #network: Network;
   readonly #levelDelayMs: number;
@@ -46,7 +44,6 @@ export class LevelChecks {
   readonly #onDisk = new Map<NodeId, number>();
 
   constructor(world: World, network: Network, { levelDelayMs, nodeIds }: Plan) {
-    this.boundRules = new BoundRules(world);
     this.#world = world;
     this.#network = network;
     this.#levelDelayMs = levelDelayMs;
@@ -82,7 +79,6 @@ export class LevelChecks {
 
   /** The state machine would skip a batch above its level, and its clients would see only an unknown outcome. */
   applied(machine: StateMachine, { kind, bytes, index }: Entry): void {
-    this.boundRules.observe(machine);
     const level = kind === 'data' ? validateBatch(bytes, ENTRY_HEADER_BYTES).level : FIRST_LEVEL;
     if (level > machine.level) this.#fail(`entry ${index} needs level ${level}, but the level is ${machine.level}`);
   }

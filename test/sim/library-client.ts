@@ -12,7 +12,6 @@ import {
   withoutPadding,
 } from '../support/linearizability/memcached-model.ts';
 import type { Random } from '../support/random.ts';
-import type { BoundRules } from './bound-rules.ts';
 import type { History } from './history.ts';
 import type { SimNode } from './node.ts';
 import type { Plan } from './plan.ts';
@@ -34,7 +33,6 @@ export class LibraryClient {
   readonly #plan: Plan;
   readonly #random: Random;
   readonly #history: History;
-  readonly #boundRules: BoundRules;
   readonly #workload: Workload;
   readonly #sender: Sender;
   /** Whether sessions in this run last until their client closes. */
@@ -52,21 +50,12 @@ export class LibraryClient {
   #ownKey = '';
   #ownState = memcachedModel.init();
 
-  constructor(
-    id: number,
-    world: World,
-    plan: Plan,
-    random: Random,
-    nodes: readonly SimNode[],
-    history: History,
-    boundRules: BoundRules,
-  ) {
+  constructor(id: number, world: World, plan: Plan, random: Random, nodes: readonly SimNode[], history: History) {
     this.#id = id;
     this.#world = world;
     this.#plan = plan;
     this.#random = random;
     this.#history = history;
-    this.#boundRules = boundRules;
     this.#workload = { keys: plan.keys, flushes: false, currentKey: (keyId) => history.currentKey(keyId) };
     const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'clockJump');
     this.#keepsSessions = plan.upgrade === null && !endsSessions;
@@ -144,9 +133,8 @@ export class LibraryClient {
     const isOwn = this.#random.chance(0.4);
     const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#generate(isOwn));
     const connectionsUsed = this.#connectionsUsed;
-    const call = this.#world.nextTimestamp();
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
-    const inputs = requests.map(({ input }) => this.#boundRules.withRules(input, call, true));
+    const inputs = requests.map(({ input }) => input);
     if (isOwn) this.#checkOwn(inputs, outputs, this.#connectionsUsed > connectionsUsed);
     this.begin();
   }
@@ -183,7 +171,7 @@ export class LibraryClient {
     this.#history.replies++;
     this.#world.trace(() => `l${this.#id}: ${JSON.stringify(output)} ← ${kind} ${key}`);
     if (output === 'nothing') return output;
-    this.#history.record(this.#id, this.#boundRules.withRules(input, call, output !== undefined), output, call);
+    this.#history.record(this.#id, input, output, call);
     if (output?.kind === 'value' && output.unique !== null) this.#uniques.set(key, output.unique);
     return output;
   }

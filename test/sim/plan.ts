@@ -147,8 +147,6 @@ export interface Plan {
 interface UpgradePlan {
   /** The nodes that first start with the older version. */
   readonly older: readonly number[];
-  /** How many protocol versions the older version hides, so that the cluster starts at a level with earlier rules. */
-  readonly hiddenProtocols: number;
 }
 
 interface Misconfiguration {
@@ -239,7 +237,6 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
   const hasLogins = new Random(seed, 18).chance(LOGINS_SHARE);
-  const hiddenProtocols = new Random(seed, 32).pick([0, 1, 1]);
   return {
     seed,
     nodeIds,
@@ -298,7 +295,7 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     hashInterval: random.pick([8, 64]),
     faults: isMixed ? withUpgrades(upgrading, randomFaults) : randomFaults,
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
-    upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null), hiddenProtocols } : null,
+    upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
     hasLogins,
     changesAccess: hasLogins && sustainedFault === null && new Random(seed, 21).chance(ACCESS_CHANGES_SHARE),
     sessionsMax: new Random(seed, 31).pick([null, null, null, null, null, null, 1, 2, 4]),

@@ -44,14 +44,10 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const tables = [newer.largeTable, (older ?? newer).largeTable];
   const { sessionsMax } = newer.largeTable;
   for (const table of tables) table.sessionsMax = plan.sessionsMax ?? sessionsMax;
-  const olderVersions: { protocolMax: number } = (older ?? newer).supportedVersions;
-  const { protocolMax } = olderVersions;
-  olderVersions.protocolMax -= plan.upgrade?.hiddenProtocols ?? 0;
   try {
     return runPlan(plan, onTrace);
   } finally {
     for (const table of tables) table.sessionsMax = sessionsMax;
-    olderVersions.protocolMax = protocolMax;
   }
 }
 
@@ -68,14 +64,13 @@ function runPlan(plan: Plan, onTrace: ((line: string) => void) | null): RunResul
   const nodes = ids.map((id) => new SimNode(id, world, plan, random.fork(10 + id), network, checks));
   const flushes = random.chance(FLUSHING_SHARE);
   const history = new History(world, plan.keys);
-  const { boundRules } = checks.levels;
   const clients = Array.from(
     { length: plan.clients },
-    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, boundRules, flushes),
+    (_, i) => new Client(i, world, plan, random.fork(100 + i), nodes, history, flushes),
   );
   const libraryClients = Array.from(
     { length: flushes ? 0 : plan.libraryClients },
-    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history, boundRules),
+    (_, i) => new LibraryClient(500 + i, world, plan, new Random(seed, 500 + i), nodes, history),
   );
   const ledger = new Ledger(world);
   const transactionClients = Array.from(

@@ -41,7 +41,7 @@ export function machineBundles(operator: OperatorDirectory): FileTree {
 }
 
 function machineBundle(operator: OperatorDirectory, host: string): FileTree {
-  const { path, configFile, config, manifest, logins, strictPermissionsText } = operator;
+  const { path, configFile, config, manifest, logins, permissionsText } = operator;
   const ids = config.nodes.filter((node) => node.host === host).map(({ id }) => id);
   const hasNode = ids.length > 0;
   const hasArchiver = host === manifest.archiver;
@@ -57,8 +57,7 @@ function machineBundle(operator: OperatorDirectory, host: string): FileTree {
       'bundle-id': `${manifest.id}\n`,
       [CONFIG_FILE]: readTextFile(configFile),
       [USERS_FILE]: formatLogins(hasNode ? logins : logins.slice(0, 1)),
-      // Strict JSON is valid for whichever release the machine runs, as in an upgrade or after a rollback.
-      ...(hasNode && { [PERMISSIONS_FILE]: strictPermissionsText }),
+      ...(hasNode && { [PERMISSIONS_FILE]: permissionsText }),
       [CERTS_DIRECTORY]: readFiles(join(path, CERTS_DIRECTORY), certificates),
     },
   };

@@ -50,8 +50,7 @@ export interface OperatorDirectory {
   /** In file order: the operator comes first, and a user's newest password last. */
   readonly logins: readonly Login[];
   readonly permissions: Permissions;
-  /** The permissions file without its comments and trailing commas. */
-  readonly strictPermissionsText: string;
+  readonly permissionsText: string;
   readonly warnings: readonly string[];
 }
 
@@ -89,7 +88,7 @@ export function readOperatorDirectory(file: string): OperatorDirectory {
       password: fromByteString(password),
     })),
     permissions: grants.permissions,
-    strictPermissionsText: grants.strictText,
+    permissionsText: grants.text,
     warnings: [...warnings, ...machineWarnings(hosts, manifest.archiver), ...users.warnings, ...grants.warnings],
   };
 }

@@ -44,9 +44,6 @@ const REMEDIES: Record<ErrorReason, string> = {
 const TRANSACTION_LIMITS_REMEDY =
   'Split the transaction. It can have at most 1000 reads and writes, and about limits.itemBytesMax of data.';
 
-/** Ends the response to a command that the cluster does not offer yet. */
-const UPGRADE_UNFINISHED = 'an upgrade is not finished';
-const UPGRADE_REMEDY = 'Run `raftkv upgrade finish`.';
 /** The client validates its options, so a flag is invalid only to a node that does not know it. */
 const UNKNOWN_FLAG_REMEDY = 'The node does not support an option of this call. Upgrade every node, or omit the option.';
 
@@ -107,7 +104,6 @@ export function permissionDeniedError(line: string): RaftkvError {
 export function refusedError(line: string, message = describeReply(line)): RaftkvError {
   if (line === texts.TRANSACTION_TOO_LARGE)
     return failureError('REQUEST_REFUSED', { message, reason: 'TOO_LARGE', remedy: TRANSACTION_LIMITS_REMEDY });
-  if (line.endsWith(UPGRADE_UNFINISHED)) return new RaftkvError('REQUEST_REFUSED', message, UPGRADE_REMEDY);
   if (line === texts.INVALID_FLAG) return new RaftkvError('REQUEST_REFUSED', message, UNKNOWN_FLAG_REMEDY);
   const text = line.replace('SERVER_ERROR ', '');
   const remedy = 'Raise the quota in the permissionsFile, or delete items under the prefix.';

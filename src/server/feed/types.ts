@@ -53,7 +53,7 @@ const historyPointSchema = z.object({
   items: nonNegativeSchema,
   storeBytes: nonNegativeSchema,
   /** Whether the node was ready at the end of the step. Otherwise its store may have been empty or outdated. */
-  ready: z.optional(z.boolean()),
+  ready: z.boolean(),
 });
 
 /**

@@ -200,12 +200,10 @@ describe.runIf(platformHas('file modes'))('raftkv bundle', () => {
     );
   });
 
-  it('sends the permissions to the machines as strict JSON, with the same line numbers', async () => {
+  it('sends the permissions to the machines with their comments', async () => {
     writeFileSync(pathOf('permissions.json'), COMMENTED_PERMISSIONS);
     expect((await bundle()).code).toBe(0);
-    const sent = read('machines/a/etc/permissions.json');
-    expect(JSON.parse(sent)).toEqual({ users: { ops: { admin: 'full' }, app: { write: ['app:'] } } });
-    expect(sent.split('\n')[5]).toContain('"app"');
+    expect(read('machines/a/etc/permissions.json')).toBe(COMMENTED_PERMISSIONS);
     expect(read('permissions.json')).toBe(COMMENTED_PERMISSIONS);
   });
 

@@ -150,11 +150,6 @@ describe('a newly opened page', () => {
       expect(points().map(({ items }) => items)).toEqual([null, 400, 400]);
     });
 
-    it('takes the store size from nodes of the last release, which do not say whether they were ready', () => {
-      const older = nodeWithPast(10_000, pointWith({ items: 400, ready: undefined }));
-      expect(pointsOf(viewAt(NOW_MS, older, older, older)).map(({ items }) => items)).toEqual([400]);
-    });
-
     it("does not show the new node's requests as those of the cluster", () => {
       expect(points().map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, null, 3]);
     });

@@ -1,10 +1,13 @@
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { BOUND_LEVEL, baseLevel, highestSupportedLevel, supportedVersions } from '../../../src/base/versions.ts';
 import { stubSupportedVersions } from '../../support/stub-versions.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 
 const DELAY_MS = 20_000;
 const ALL = [1, 2, 3];
+
+// A founding level matters only in a release that supports more than its base level.
+beforeEach(() => stubSupportedVersions({ ...supportedVersions, protocolMin: BOUND_LEVEL }));
 
 const levelsOf = (cluster: Cluster, ids = ALL) => ids.map((id) => cluster.replica(id).stateMachine.level);
 
@@ -84,8 +87,7 @@ describe('a cluster with older founders', () => {
 
   it('waits for the delay after an upgrade, even if it has never had a leader', async () => {
     const own = { ...supportedVersions };
-    stubSupportedVersions({
-      ...own,
+    Object.assign(supportedVersions, {
       protocolMax: baseLevel(),
       logLevels: own.logLevels.filter((n) => n <= baseLevel()),
     });

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { describeUpgrade } from '../../../src/server/feed/upgrade.ts';
 
-const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, build, level: 11 }));
+const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, build, level: 12 }));
 const finished = nodes('0.2.0 (b)', '0.2.0 (b)', '0.2.0 (b)');
 const withNext = (level: number, dueInMs: number, obstacle = '') =>
   finished.map((node) => ({ ...node, nextLevel: node.id === 2 ? { level, dueInMs, obstacle } : null }));
@@ -18,20 +18,20 @@ it('lists the nodes that run each build', () => {
 });
 
 it('reports how long rollback remains possible and how to finish the upgrade', () => {
-  expect(describeUpgrade(withNext(12, 40 * 60_000 - 1))).toBe(
-    'the cluster level will be raised from 11 to 12 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
+  expect(describeUpgrade(withNext(13, 40 * 60_000 - 1))).toBe(
+    'the cluster level will be raised from 12 to 13 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
   );
-  expect(describeUpgrade(withNext(11, 0))).toContain('in 1 min');
+  expect(describeUpgrade(withNext(13, 0))).toContain('in 1 min');
 });
 
 it('promises no rollback below the base level', () => {
-  const text = describeUpgrade(withNext(10, 60_000).map((node) => ({ ...node, level: 4 })));
+  const text = describeUpgrade(withNext(12, 60_000).map((node) => ({ ...node, level: 11 })));
   expect(text).toMatch(/`raftkv upgrade finish`; an upgraded node that becomes leader .* cannot be undone$/);
 });
 
 it('names a node that blocks the upgrade', () => {
-  expect(describeUpgrade(withNext(12, 3_600_000, 'node 3 runs an older program'))).toBe(
-    'the cluster level stays at 11: node 3 runs an older program',
+  expect(describeUpgrade(withNext(13, 3_600_000, 'node 3 runs an older program'))).toBe(
+    'the cluster level stays at 12: node 3 runs an older program',
   );
 });
 

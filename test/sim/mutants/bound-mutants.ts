@@ -27,15 +27,6 @@ export const boundMutants: readonly Mutant[] = [
     replace: 'bound',
   },
   {
-    name: 'debt-seen-before-level',
-    fault: 'reads a count as signed before the cluster has reached that level',
-    file: 'kv/classic-commands.ts',
-    within: '#crossesBound',
-    find: 'this.state.level < SIGNED_BOUND_LEVEL',
-    replace: 'this.state.level < 0',
-    mixed: 'both',
-  },
-  {
     name: 'missing-counter-unbounded',
     fault: 'ignores the bound of a sum that creates its counter',
     file: 'kv/classic-commands.ts',

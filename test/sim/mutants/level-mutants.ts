@@ -23,6 +23,7 @@ export const levelMutants: readonly Mutant[] = [
   {
     name: 'founding-level-ignored',
     fault: 'lets a new cluster serve at the base level',
+    mixed: 'both',
     file: 'replica/admin/level-upgrader.ts',
     within: '#lowestLevel',
     find: 'this.context.meta.first?.foundingLevel ?? 0',

@@ -24,11 +24,7 @@ type BoundedSum = {
   readonly bound: number;
   /** Whether a missing counter stays missing. */
   readonly skipsCreation?: boolean;
-  /** The rules that may have judged the sum, because a history can span an upgrade. By default, only `signed`. */
-  readonly rules?: readonly BoundRule[];
 };
-/** From cluster level 12, a count of 2^63 or more is a debt, and no increase may reach that. */
-export type BoundRule = 'unsigned' | 'signed';
 /** A pseudo-operation that no client sends: the item that holds `value` has a TTL, and may expire at any time. */
 type Expiry = { readonly kind: 'expire'; readonly key: string; readonly value: string };
 export type MemcachedInput = Read | Write | Expiry;
@@ -97,7 +93,7 @@ export function withoutPadding(value: string): string {
 
 function stepWrite(state: State, input: Write, output: MemcachedOutput | undefined): State | undefined {
   const { reply, after } =
-    'bound' in input ? applySum(state.value, input, output) : applyCommand(state.value, state.unique, input);
+    'bound' in input ? applySum(state.value, input) : applyCommand(state.value, state.unique, input);
   if (output !== undefined) {
     if (output.kind !== 'reply') return undefined;
     if (REFUSALS.includes(output.text)) return input.kind === 'set' ? without(state) : state;
@@ -110,23 +106,21 @@ function stepWrite(state: State, input: Write, output: MemcachedOutput | undefin
   return after === null ? without(state) : written(state, after);
 }
 
-function applySum(value: string | null, sum: BoundedSum, output: MemcachedOutput | undefined): Outcome {
-  const { kind, delta, skipsCreation, rules = ['signed'] } = sum;
+function applySum(value: string | null, sum: BoundedSum): Outcome {
+  const { kind, delta, skipsCreation } = sum;
   const count = numberIn(value ?? '0');
-  const stops = (rule: BoundRule) => count !== null && crossesBound(count, sum, rule);
-  // Where the rules disagree, the reply shows which one applied.
-  const wasRefused = output?.kind === 'reply' && output.text === 'OUT_OF_BOUNDS';
-  if (wasRefused ? rules.some(stops) : rules.every(stops)) return { reply: 'OUT_OF_BOUNDS', after: undefined };
+  if (count !== null && crossesBound(count, sum)) return { reply: 'OUT_OF_BOUNDS', after: undefined };
   const outcome = applyCommand(value ?? '0', null, { kind: kind === 'sumup' ? 'incr' : 'decr', delta });
   return value === null && skipsCreation ? { ...outcome, after: undefined } : outcome;
 }
 
-function crossesBound(count: bigint, { kind, delta, bound }: BoundedSum, rule: BoundRule): boolean {
+/** A count of 2^63 or more is a debt, and no increase may reach that. */
+function crossesBound(count: bigint, { kind, delta, bound }: BoundedSum): boolean {
   if (delta === 0) return false;
-  const before = rule === 'signed' ? BigInt.asIntN(64, count) : count;
+  const before = BigInt.asIntN(64, count);
   if (kind === 'sumdown') return before - BigInt(delta) < bound;
   const after = before + BigInt(delta);
-  return after > bound || (rule === 'signed' && after >= 2n ** 63n);
+  return after > bound || after >= 2n ** 63n;
 }
 
 /** Whether the item's CAS value, which has not been observed yet, could be `unique`. */
