@@ -351,7 +351,7 @@ describe('the recipe', () => {
       await Promise.all([app.setJson(`user:${id}`, { id, email }), app.set(`email:${email}`, id)]);
     await expect(recipes.saveUser(app, { id: 'd', email: 'Alan@x' })).rejects.toThrow('belongs to another user');
 
-    const page = readFileSync(join(root, 'docs/reference/earlier-data.md'), 'utf8');
+    const page = readFileSync(join(root, 'docs/reference/earlier-releases.md'), 'utf8');
     const error = vi.fn();
     await evaluate(findIn(page, /^(for await .*saveUser.*)$/m), { ...recipes, store: app, console: { error } });
     expect(error.mock.calls).toEqual([[new Error('Bob@x belongs to another user')]]);
