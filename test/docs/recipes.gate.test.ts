@@ -299,6 +299,27 @@ describe('the recipe', () => {
     expect(await app.get('order:1')).toBeNull();
   });
 
+  it('for orders takes the stock once if a transaction places the same order twice at once', async () => {
+    const app = connect({ nodes: cluster.addresses, keyPrefix: 'twice:' });
+    clients.push(app);
+    await app.set('stock:tea', '10');
+    const order = { id: '1', lines: [{ product: 'tea', count: 2 }] };
+    const results = await app.transact((each) => Promise.all([1, 2].map(() => recipes.placeOrder(each, order))));
+    expect({ results, stock: await app.get('stock:tea') }).toEqual({ results: [true, false], stock: '8' });
+  });
+
+  it('for orders commits no payment if the order is not awaited', async () => {
+    const app = connect({ nodes: cluster.addresses, keyPrefix: 'unawaited:' });
+    clients.push(app);
+    await app.set('stock:tea', '10');
+    const paying = app.transact((each) => {
+      each.set('paid', '1');
+      recipes.placeOrder(each, { id: '1', lines: [{ product: 'tea', count: 2 }] }).catch(() => {});
+    });
+    await expect(paying).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+    expect([...(await app.list('')).keys()]).toEqual(['stock:tea']);
+  });
+
   it('for cron jobs, as the guide shows it, delivers reports beside a busy sale', async () => {
     const guide = readFileSync(join(root, 'docs/guides/locks.md'), 'utf8');
     const [code = ''] = /^const schedule = [\s\S]*?^}\);/m.exec(guide) ?? [];
