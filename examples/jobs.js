@@ -171,7 +171,7 @@ export async function work(store, queue, { signal = store.closeSignal, ...option
   checkOptions(options);
   if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
   const failed = new AbortController();
-  const stopped = AbortSignal.any([failed.signal, signal, store.closeSignal]);
+  const stopped = AbortSignal.any([failed.signal, signal, store.closeSignal ?? signal]);
   const slotsPrefix = `job-locks:${keyPart(queue)}:slots:`;
   const self = slotsPrefix + randomUUID();
   const election = { ttlSeconds: worker.ttlSeconds, value: LABEL, signal: stopped };

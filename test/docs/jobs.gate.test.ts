@@ -64,12 +64,13 @@ function createGate() {
   return { reached, pass, open: events.open };
 }
 
-it('runs jobs through a wrapper whose renewals rewrite the locks', async () => {
+it('runs jobs through a wrapper that has no closeSignal, and whose renewals rewrite the locks', async () => {
   const renewed = new Set<string>();
   const cas: RaftkvClient['cas'] = (key, value, unique, options) =>
     store.cas(key, value, unique, { ttlSeconds: options?.ttlSeconds }).finally(() => renewed.add(key));
   const stopping = new AbortController();
-  const working = work({ ...store, cas }, 'wrapped', { ttlSeconds: 4, signal: stopping.signal }, (transaction) =>
+  const wrapper = { ...store, cas, closeSignal: undefined as never };
+  const working = work(wrapper, 'wrapped', { ttlSeconds: 4, signal: stopping.signal }, (transaction) =>
     transaction.sum('wrapped:done', 1),
   );
   onTestFinished(() => {
