@@ -5,7 +5,15 @@ import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it, type TestContext } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { writeFile } from './framework-project.ts';
-import { PATIENCE_MS, readRecipe, SESSIONS_SERVER, send, startApplication, TOO_LARGE } from './recipe-project.ts';
+import {
+  PATIENCE_MS,
+  readGuide,
+  readRecipe,
+  SESSIONS_SERVER,
+  send,
+  startApplication,
+  TOO_LARGE,
+} from './recipe-project.ts';
 import { SHOWN_FUNCTIONS } from './trials/shown.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
@@ -96,6 +104,17 @@ it('a new password ends the other sessions, even if the server dies right after 
   const phone = await surviving.logIn('ada');
   await expect(dying.evaluate("changePassword('ada', 'coffee')")).rejects.toThrow('has exited');
   expect(await surviving.userOf(phone)).toBe(NOBODY);
+});
+
+it('the login limiters fit into the server, and leave existing sessions alone', async (context) => {
+  const { code } = readRecipe('Limit login attempts', readGuide('sessions'));
+  const server = await start(context, SESSIONS_SERVER.replace("app.post('/login'", `${code}\n$&`));
+  const laptop = await server.logIn('ada');
+  const guess = () => server.post('/login', '', { name: 'ada', password: 'coffee' });
+  const responses = await Promise.all(Array.from({ length: 12 }, guess));
+  expect(responses.map(({ status }) => status).sort()).toEqual([...Array(9).fill(401), ...Array(3).fill(429)]);
+  expect(await server.userOf(laptop)).toBe(ADA);
+  expect(server.output()).toBe('');
 });
 
 it('two rate-limited servers admit 100 requests between them, and exit', async (context) => {
