@@ -2,6 +2,7 @@ import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHROMIUM, hasBrowser } from '../support/browser.ts';
 import { type DataSite, field, follow, press, see, startDataSite, textOf } from './data-page.ts';
+import { button } from './data-page-mouse.ts';
 
 /** What the editor saves, how it searches, and what it does with the keyboard. */
 
@@ -131,6 +132,15 @@ describe.skipIf(!hasBrowser)(`the data page's editor (skipped without ${CHROMIUM
       '  "key100": "v100.",',
       '  "key101": "the\\xc2\\xadirs",',
     ]);
+  });
+
+  it('does not offer to format text that typing has just made invalid', async () => {
+    const { page } = await open(' {"a" :1,  "b":2}');
+    await button(page, 'Formatted').waitFor();
+    await page.clock.install();
+    await page.clock.pauseAt(Date.now() + 3_600_000);
+    await field(page).fill('{"a":');
+    await expect.poll(() => button(page, 'Formatted').isDisabled()).toBe(true);
   });
 
   it('offers to format JSON that has replaced other text', async () => {

@@ -38,7 +38,7 @@ export function ValueField(props: ValueProps) {
   const settled = useSettled(value);
   const isFormatted = !!value.formattedFrom;
   const canFormat = useMemo(() => !!settled.formattedFrom || isJson(settled, canFormatJson), [settled]);
-  const { host, error, refusal } = useEditor(props, settled);
+  const { host, error, refusal, isTyping } = useEditor(props, settled);
   const setFocus = (isFocused: boolean) => dispatch({ kind: 'focus', isFocused });
   // Not every browser reports that a removed element has lost the focus.
   useLayoutEffect(() => () => setFocus(false), []);
@@ -67,7 +67,7 @@ export function ValueField(props: ValueProps) {
           {(isFormatted || canFormat) && (
             <Button
               aria-pressed={isFormatted}
-              disabled={isFormatted && error !== ''}
+              disabled={isTyping || (isFormatted && error !== '')}
               onClick={() => dispatch({ kind: 'format', formatsJson: !isFormatted })}
             >
               Formatted
@@ -85,13 +85,17 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: Valu
   const host = useRef<HTMLDivElement>(null);
   const latestEdit = useRef(edit);
   latestEdit.current = edit;
+  const lastTyped = useRef<Editable | null>(null);
   const wasJson = useMemo(() => isJson(baseText), [baseText]);
   const isValid = useMemo(() => isJson(settled), [settled]);
   const expectsJson = wasJson || isValid || /^\s*\{\s*"/.test(settled.text);
   const [error, setError] = useState('');
   const [refusal, setRefusal] = useState<string | null>(null);
   useLayoutEffect(() => {
-    const onInput = (typed: Editable) => latestEdit.current({ value: typed });
+    const onInput = (typed: Editable) => {
+      lastTyped.current = typed;
+      latestEdit.current({ value: typed });
+    };
     editor.current = host.current && new TextEditor(host.current, onInput, setRefusal);
     return () => editor.current?.destroy();
   }, []);
@@ -109,7 +113,8 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: Valu
     );
     return () => editor.current?.clearError();
   }, [settled]);
-  return { host, error, refusal };
+  // Until typing pauses, it is unknown whether the text is JSON.
+  return { host, error, refusal, isTyping: value === lastTyped.current && value !== settled };
 }
 
 /** Converting a large binary value is slow, so the first character is checked before. */
