@@ -51,6 +51,8 @@ function describeWatchedNode(view: ClusterView): Headline | null {
   const { phase } = describeNodeInView(own, view);
   if (own.sample?.reasonCode === 'awaitingMembers')
     return headline('is waiting for members', 'A restored cluster serves once a majority of its members has joined.');
+  if (own.sample?.reasonCode === 'overlookedData')
+    return headline('is waiting beside old data', 'It starts no new cluster, which would overlook that data.');
   if (phase === 'outside') return headline('is not a member', 'To see the cluster, open this page on a member.');
   const membership = membershipIn(own.id, view);
   if (phase === 'learning' && membership !== 'learner')

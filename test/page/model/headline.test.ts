@@ -103,3 +103,8 @@ describe('without a leader', () => {
 it('a node that is recovering its log is shown as starting', () => {
   expect(buildHeadline(viewWith({ voters: [] }, [{ sample: null }])).title).toBe('Node 1 is starting.');
 });
+
+it('a node that waits beside old data is not shown as starting', () => {
+  const sample = sampleWith({ role: 'uninitialized', ready: false, reasonCode: 'overlookedData' });
+  expect(buildHeadline(viewWith({ voters: [] }, [{ sample }])).title).toBe('Node 1 is waiting beside old data.');
+});
