@@ -97,7 +97,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
 async function saveMoment(file: string, at: TimeOption | 'latest', source: HistoryOptions): Promise<void> {
   const past = await readStateAt(source, at);
   const write = async (tempFile: string) => {
-    const contents = await saveBackupAt(tempFile, past);
+    const contents = await saveBackupAt(tempFile, past, source.config);
     const { byteLength } = await readSnapshotFile(fileDisk, tempFile, () => {});
     return { contents, size: `${byteLength} bytes, verified` };
   };
@@ -188,10 +188,11 @@ async function findNewestNodes(config: Config, access: OperatorAccess): Promise<
  * Writes a backup of a past moment to `path`, and returns a description of its contents.
  * @throws I/O errors
  */
-async function saveBackupAt(path: string, past: PastState): Promise<string> {
+async function saveBackupAt(path: string, past: PastState, config: Config | null): Promise<string> {
   const { clusterName, clusterId, timeMs, ...replayed } = past;
   const { items, appliedIndex, flushAtMs } = replayed.stateMachine;
-  await writeBackup(path, { clusterName, clusterId }, replayed);
+  const configuredVoters = config?.nodes.map(({ id }) => id);
+  await writeBackup(path, { clusterName, clusterId }, replayed, configuredVoters);
   warnOfPendingFlush(flushAtMs, 'It also fires in a cluster restored from this backup, so choose an earlier time.');
   return `${formatCountWithNoun(items, 'item')} as of ${formatTime(timeMs)}, up to entry ${appliedIndex}`;
 }

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -299,6 +299,18 @@ describe('raftkv snapshot save --at', () => {
     expect(await inspect(replayed)).toMatch(/^voters +unknown/m);
     expect(JSON.parse(await inspect(replayed, '--json'))).toMatchObject({ items: 1, voters: [], learners: [] });
     expect(await inspect(live)).toMatch(/^voters +1$/m);
+  });
+
+  it('takes the voters from the configuration if the history has no record of them', async () => {
+    const young = await startCluster({ nodes: 1, inProcess: true });
+    onTestFinished(() => young.stop());
+    await young.command('cli', 'set', 'a', '1');
+    const settings = JSON.parse(readFileSync(young.operatorFile, 'utf8'));
+    settings.nodes.push({ id: 2, host: '127.0.0.1', peerPort: 1, clientPort: 2, adminPort: 3 });
+    const [config = '', backup = ''] = ['two.json', 'backup'].map((name) => join(young.folder, name));
+    writeFileSync(config, JSON.stringify(settings));
+    await runCommandInProcess(['snapshot', 'save', '--config', config, '--at', 'latest', backup]);
+    expect((await runCommandInProcess(['snapshot', 'inspect', backup])).stdout).toMatch(/^voters +1, 2$/m);
   });
 
   it.each([
