@@ -293,7 +293,7 @@ describe.skipIf(!hasBrowser)(`what the live page says (skipped without ${CHROMIU
     it('marks the request rates from before a node restarted', async () => {
       const point = { reads: 100, writes: 0, readDurations: [], writeDurations: [], lagEntries: null, away: [] };
       const nodes = [5, 5, 2].map((length) => {
-        const points = Array.from({ length }, () => ({ ...point, items: 0, storeBytes: 0 }));
+        const points = Array.from({ length }, () => ({ ...point, items: 0, storeBytes: 0, ready: true }));
         return { sample: sampleWith({ past: { stepMs: 10_000, newestMs: 10_000, points } }) };
       });
       const { page, send } = await openFedPage();

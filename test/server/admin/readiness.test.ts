@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
+import { baseLevel } from '../../../src/base/versions.ts';
 import type { ReadCompletion, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { notReadyWhileLeaving, recoveryReadiness, watchReadiness } from '../../../src/server/admin/readiness.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -38,7 +39,7 @@ describe('readiness', () => {
       reasonCode: 'lowLevel',
       served: 0,
     });
-    status = { ...status, level: 11, healthProblem: '' };
+    status = { ...status, level: baseLevel(), healthProblem: '' };
     clock.advance(50);
     reads[1]?.onReadReady();
     expect({ ...readiness.current(), served }).toEqual({ ready: true, reason: '', served: 1 });
