@@ -39,7 +39,9 @@ it('two of three nodes on old data serve transactions, request IDs and sessions 
   }
 });
 
-it('a node whose leader keeps an old level is not ready, and sends writers elsewhere, until the upgrade is finished', async () => {
+it('a node whose leader keeps an old level is not ready, and sends writers elsewhere, until the upgrade is finished', {
+  tags: 'long',
+}, async () => {
   // That release raises old data only to level 11.
   const released = join(await builtRelease('4.0.0'), 'bin/raftkv.js');
   const cluster = await startMajorityOnOldData({ program: (id) => (id === 3 ? undefined : released) });

@@ -89,6 +89,8 @@ describe.each([
   ['its cluster id', true],
   ['no cluster id', false],
 ])('with a copy from before a restore that has %s', (_, hasSnapshot) => {
+  const options = { tags: hasSnapshot ? [] : ['long'] };
+
   /** The old cluster has the higher term, and has been written to after the backup. Leaves all nodes stopped. */
   async function restoreBesideOldCopies(): Promise<void> {
     cluster = await startCluster({ quickElections: true, settings: FREQUENT_SNAPSHOTS });
@@ -114,7 +116,7 @@ describe.each([
     await kill();
   }
 
-  it('ranks and recovers a node that has lost its log by the data of the restored cluster', async () => {
+  it('ranks and recovers a node that has lost its log by the data of the restored cluster', options, async () => {
     await restoreBesideOldCopies();
     remove([2, 3], 'wal');
     await start([2]);
@@ -130,7 +132,7 @@ describe.each([
     expect(await recover(2)).toMatch(/earlier cluster .*, which is not used.*a new cluster with 1 item\./s);
   });
 
-  it('recovers the later copy if the node has lost its meta file again', async () => {
+  it('recovers the later copy if the node has lost its meta file again', options, async () => {
     await restoreBesideOldCopies();
     remove([2], 'meta');
     await start([2]);
@@ -141,7 +143,7 @@ describe.each([
     expect(await keys()).toEqual(['backed-up', 'new']);
   });
 
-  it('warns if it recovers the old copy for lack of any other', async () => {
+  it('warns if it recovers the old copy for lack of any other', options, async () => {
     await restoreBesideOldCopies();
     for (const name of ['wal', 'snapshots']) remove([2], name);
     await start([2]);

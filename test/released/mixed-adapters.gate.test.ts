@@ -32,22 +32,24 @@ type Application = Awaited<ReturnType<typeof loadApplication>>;
 
 let cluster: Cluster;
 let releaseFolder: string;
-let folderWithDefaults: string;
-let applications: Record<'released' | 'withDefaults' | 'current', Application>;
+let applications: Record<'released' | 'current', Application>;
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   releaseFolder = await builtRelease(LAST_RELEASE.version);
-  // The last release whose adapters chose a prefix by themselves.
-  folderWithDefaults = await builtRelease('2.0.0');
   cluster = await startCluster({ inProcess: true });
 });
 afterAll(() => cluster?.stop());
 beforeEach(async () => {
   const current = await loadApplication(resolve(import.meta.dirname, '../..'));
-  const withDefaults = await loadApplication(folderWithDefaults);
-  applications = { released: await loadApplication(releaseFolder), withDefaults, current };
+  applications = { released: await loadApplication(releaseFolder), current };
   return () => Promise.all(Object.values(applications).map(({ client }) => client.close()));
 });
+
+/** Switches to the last release whose adapters chose a prefix by themselves. */
+async function useReleaseWithDefaults(): Promise<void> {
+  await applications.released.client.close();
+  applications.released = await loadApplication(await builtRelease('2.0.0'));
+}
 
 async function originOf(app: Express): Promise<string> {
   const server = app.listen(0, '127.0.0.1');
@@ -60,11 +62,8 @@ describe.each([
   ['released', 'current'],
   ['current', 'released'],
 ] as const)('what the %s version writes, the %s one', (writerName, readerName) => {
-  const openBoth = <Result>(open: (application: Application) => Result, needsDefaults = false) => {
-    const { current, released, withDefaults } = applications;
-    const pair = { current, released: needsDefaults ? withDefaults : released };
-    return [open(pair[writerName]), open(pair[readerName])] as const;
-  };
+  const openBoth = <Result>(open: (application: Application) => Result) =>
+    [open(applications[writerName]), open(applications[readerName])] as const;
 
   it('reads, changes and destroys as a session', async () => {
     const [writer, reader] = await Promise.all(
@@ -100,21 +99,27 @@ describe.each([
     await expect(writer.compareAndSet('id', 'first', dataOf('alan'))).rejects.toMatchObject({ code: 'ENOENT' });
   });
 
-  it.each(['its own prefix', 'the prefix that the error names'])('counts on and resets, with %s', async (kind) => {
+  it('counts on and resets, with its own prefix', () => expectSharedCounts('logins:', 'logins:'));
+
+  it('counts on and resets, with the prefix that the error names', { tags: 'long' }, async () => {
+    await useReleaseWithDefaults();
+    await expectSharedCounts(undefined, `limit:%/${HOUR_MS}/5:`);
+  });
+
+  async function expectSharedCounts(releasedPrefix: string | undefined, currentPrefix: string) {
     const [writer, reader] = openBoth((application) => {
-      const keptPrefix = application === applications.current ? `limit:%/${HOUR_MS}/5:` : undefined;
-      const prefix = kind === 'its own prefix' ? 'logins:' : keptPrefix;
+      const prefix = application === applications.current ? currentPrefix : releasedPrefix;
       const store = application.rateLimitStore(application.client, { prefix });
       rateLimit({ windowMs: HOUR_MS, limit: 5, store });
       return store;
-    }, kind !== 'its own prefix');
+    });
     for (const visitor of ['ada', LONG_KEY]) {
       const hits: number[] = [];
       for (const store of [writer, reader, writer]) hits.push((await store.increment(visitor)).totalHits);
       await reader.resetKey(visitor);
       expect({ hits, afterReset: await writer.get?.(visitor) }).toEqual({ hits: [1, 2, 3], afterReset: undefined });
     }
-  });
+  }
 
   it.each([
     { namespace: 'users', useKeyPrefix: true },
@@ -134,17 +139,23 @@ describe.each([
     expect(await writer.hasMany(Object.keys(items))).toEqual([false, false, false]);
   });
 
-  it.each(['its own base', 'the base that the error names'])('reads and clears in unstorage, with %s', async (kind) => {
+  it('reads and clears in unstorage, with its own base', () => expectSharedStorage('site', 'site'));
+
+  it('reads and clears in unstorage, with the base that the error names', { tags: 'long' }, async () => {
+    await useReleaseWithDefaults();
+    await expectSharedStorage(undefined, 'unstorage');
+  });
+
+  async function expectSharedStorage(releasedBase: string | undefined, currentBase: string) {
     const [writer, reader] = openBoth((application) => {
-      const keptBase = application === applications.current ? 'unstorage' : undefined;
-      const base = kind === 'its own base' ? 'site' : keptBase;
+      const base = application === applications.current ? currentBase : releasedBase;
       return createStorage({ driver: application.raftkvDriver({ client: application.client, base }) });
-    }, kind !== 'its own base');
+    });
     const keys = ['pages:home', 'x'.repeat(300)];
     for (const key of keys) await writer.setItem(key, { key });
     expect(await reader.getKeys()).toEqual(keys);
     for (const key of keys) expect(await reader.getItem(key)).toEqual({ key });
     await reader.clear();
     expect(await writer.getKeys()).toEqual([]);
-  });
+  }
 });

@@ -1,5 +1,5 @@
 /**
- * An application process for `mixed-idempotency.gate.test.ts`, which sends it commands. It calls `runOnce`, `charge`
+ * An application process for `mixed-idempotency.long.test.ts`, which sends it commands. It calls `runOnce`, `charge`
  * and `runEveryPeriod` either from the library, or from a copy of 4.0.0's `examples/recipes.js`.
  */
 import type * as Library from '../../src/library/main.ts';

@@ -156,7 +156,7 @@ describe.runIf(process.platform === 'linux')('a command that keeps running', () 
   it.each([
     ['missing', (file: string) => rmSync(path(file))],
     ['half written', (file: string) => writeFileSync(path(file), read(file).slice(0, read(file).length / 2))],
-  ])('keeps its credentials while their files are %s', async (_, damage) => {
+  ])('keeps its credentials while their files are %s', { tags: 'long' }, async (_, damage) => {
     const checks = [
       await startClientCommands('cluster.json', 'a'),
       await startClientCommands('a credentials directory', 'b'),
