@@ -134,13 +134,15 @@ describe.skipIf(!hasBrowser)(`the data page's editor (skipped without ${CHROMIUM
     ]);
   });
 
-  it('does not offer to format text that typing has just made invalid', async () => {
+  it('offers to format text that was just typed only if it is valid', async () => {
     const { page } = await open(' {"a" :1,  "b":2}');
     await button(page, 'Formatted').waitFor();
     await page.clock.install();
     await page.clock.pauseAt(Date.now() + 3_600_000);
     await field(page).fill('{"a":');
     await expect.poll(() => button(page, 'Formatted').isDisabled()).toBe(true);
+    await field(page).fill('{"a":3}');
+    await expect.poll(() => button(page, 'Formatted').isDisabled()).toBe(false);
   });
 
   it('offers to format JSON that has replaced other text', async () => {

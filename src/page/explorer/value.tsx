@@ -26,6 +26,9 @@ interface ValueProps extends FieldProps {
 /** Enough to recognize a format by its header. */
 const HEX_DUMP_BYTES = 4096;
 
+/** Longer text takes too long to parse at every keystroke. */
+const UNSETTLED_CHARACTERS_MAX = 64 * 1024;
+
 const NOTATION_HINTS = {
   lf: '',
   crlf: 'Lines end in CRLF, and are saved that way.',
@@ -67,7 +70,7 @@ export function ValueField(props: ValueProps) {
           {(isFormatted || canFormat) && (
             <Button
               aria-pressed={isFormatted}
-              disabled={isTyping || (isFormatted && error !== '')}
+              disabled={isTyping ? !canToggleAtOnce(value) : isFormatted && error !== ''}
               onClick={() => dispatch({ kind: 'format', formatsJson: !isFormatted })}
             >
               Formatted
@@ -113,12 +116,15 @@ function useEditor({ form: { value, baseText }, edit, isReadOnly, editor }: Valu
     );
     return () => editor.current?.clearError();
   }, [settled]);
-  // Until typing pauses, it is unknown whether the text is JSON.
   return { host, error, refusal, isTyping: value === lastTyped.current && value !== settled };
 }
 
 /** Converting a large binary value is slow, so the first character is checked before. */
 const isJson = (value: Editable, test = isJsonContainer) => /^\s*[[{]/.test(value.text) && test(bytesOf(value));
+
+/** Whether text that has not settled yet is known to allow switching the formatting. */
+const canToggleAtOnce = (value: Editable) =>
+  value.text.length <= UNSETTLED_CHARACTERS_MAX && isJson(value, value.formattedFrom ? isJsonContainer : canFormatJson);
 
 function HexDump({ value }: { value: Editable }) {
   // No byte takes more characters than its escape.
