@@ -182,7 +182,6 @@ function buildPointEndingAt(
 
 /** Chooses the point to take the store size from: that of a ready node, and preferably the leader's. */
 function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
-  // During an upgrade, the nodes of the last release do not report `ready`.
   const current = points.filter(({ ready }) => ready);
   return current.find(({ lagEntries }) => lagEntries !== null) ?? current[0];
 }

@@ -62,7 +62,7 @@ const COLUMNS: readonly Column[] = [
   { header: 'store', width: 8, cell: ({ node }) => bytesOrUnknown(node.sample?.storeBytes) },
   { header: 'disk free', width: 9, cell: ({ node }) => bytesOrUnknown(node.sample?.diskFreeBytes) },
   { header: 'memory', width: 8, cell: ({ node }) => bytesOrUnknown(node.sample?.memoryBytes) },
-  { header: 'build', width: 7, cell: ({ node }) => node.sample?.build ?? node.sample?.version ?? UNKNOWN_PLACEHOLDER },
+  { header: 'build', width: 7, cell: ({ node }) => node.sample?.build ?? UNKNOWN_PLACEHOLDER },
 ];
 const COLUMN_GAP = '  ';
 /** Wide enough for the common node states. */
