@@ -17,11 +17,10 @@ async function changePassword(store: RaftkvClient, user: unknown, storePassword:
   await evaluate(`${SHOWN_FUNCTIONS.get('changePassword')}`, scope, "changePassword(user, 'new')");
 }
 
-/** Serves a login behind the guide's limiters. Names ignore case, and only `ada` and `eve` exist. */
+/** Serves a login behind the guide's limiters. */
 async function serveLogin(store: RaftkvClient) {
   const app = express().set('trust proxy', 'loopback').use(express.urlencoded());
-  const findUserId = async (name: string) => ['ada', 'eve'].find((id) => id === name.toLowerCase()) ?? null;
-  await evaluate(blocksOf('sessions', /rateLimit\(/).join(''), { app, store, rateLimit, rateLimitStore, findUserId });
+  await evaluate(blocksOf('sessions', /rateLimit\(/).join(''), { app, store, rateLimit, rateLimitStore });
   app.post('/login', (req, res) => res.sendStatus(req.body.password === 'tea' ? 200 : 401));
   const server = app.listen(0, '127.0.0.1');
   onTestFinished(() => new Promise<void>((closed) => server.close(() => closed())));
@@ -63,7 +62,8 @@ export const SESSIONS: Table = {
     },
     async inputs({ store }) {
       const logIn = await serveLogin(store);
-      expect(await countChecked(12, (i) => logIn(i % 2 === 0 ? 'ada' : 'ADA'))).toBe(10);
+      for (const name of ['ada', 'nobody'])
+        expect(await countChecked(12, (i) => logIn(i % 2 === 0 ? name : name.toUpperCase()))).toBe(10);
       for (const name of ['', 'user:eve', USER_TEXT, `${USER_TEXT}!`])
         expect(await countChecked(12, () => logIn(name))).toBe(10);
       expect(await logIn('eve', { password: 'tea' })).toBe(200);
