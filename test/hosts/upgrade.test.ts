@@ -51,7 +51,7 @@ describe('an operator of the previous release', () => {
     await expectChangeTo(readVersion(), () => operate(upgrade));
   });
 
-  it('neither finishes the upgrade nor replaces the backup by repeating the first step', async () => {
+  it('does not replace the backup by repeating the preparation', async () => {
     await expect(operate(preparation)).rejects.toThrow('FILE_EXISTS');
     expect((await status()).nodes).toMatchObject(Array(3).fill({ replica: { level: LAST_RELEASE.level } }));
   });
