@@ -22,6 +22,7 @@ interface Screen {
   readonly hasEdit: boolean;
   readonly fragment: string;
   readonly firstRow: string | undefined;
+  readonly isListOutdated: boolean;
   readonly isPressed: boolean;
 }
 
@@ -46,6 +47,7 @@ const RECORDER = `{
     hasEdit: [...document.querySelectorAll('button')].some((each) => each.textContent === 'Discard edit'),
     fragment: location.hash,
     firstRow: document.querySelector('.rows a')?.title,
+    isListOutdated: !!document.querySelector('.listing .summary > button'),
     isPressed: control?.getAttribute('aria-pressed') === 'true',
   });
   let pressed, released;
@@ -87,6 +89,7 @@ const AREAS = [
   '.writes',
 ];
 const WRITING_LABEL = /^(Save|Create|Overwrite|Recreate|Undo|Delete item|Delete anyway|Break lock)/;
+const CATCH_UP_LABEL = /^(Show .* new rows?|Update the list)$/;
 const CLICK_INTERVAL_MS = 200;
 
 const isWriting = ({ status }: Screen) => /^(Writing|The write to .* is not confirmed)/.test(status);
@@ -94,6 +97,7 @@ const isWriting = ({ status }: Screen) => /^(Writing|The write to .* is not conf
 function hasButtonActed({ label, before }: Click, after: Screen): boolean {
   if (WRITING_LABEL.test(label))
     return !isWriting(before) && (isWriting(after) || after.status.startsWith('Nothing was changed'));
+  if (CATCH_UP_LABEL.test(label)) return before.isListOutdated && !after.isListOutdated;
   switch (label) {
     case 'Delete':
     case 'Break':
