@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { readBackup } from '../../../../src/cli/history/backup-file.ts';
 import { connect } from '../../../../src/client/main.ts';
 import { tryLock } from '../../../../src/coordination/main.ts';
+import { reservePorts } from '../../../../src/library/ports.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../../../support/cluster.ts';
 import { runCommandInProcess } from '../../../support/command-in-process.ts';
 import type { MemcachedClient } from '../../../support/memcached-client.ts';
@@ -306,7 +307,10 @@ describe('raftkv snapshot save --at', () => {
     onTestFinished(() => young.stop());
     await young.command('cli', 'set', 'a', '1');
     const settings = JSON.parse(readFileSync(young.operatorFile, 'utf8'));
-    settings.nodes.push({ id: 2, host: '127.0.0.1', peerPort: 1, clientPort: 2, adminPort: 3 });
+    const { ports, release } = await reservePorts(3);
+    onTestFinished(release);
+    const [peerPort, clientPort, adminPort] = ports;
+    settings.nodes.push({ id: 2, host: '127.0.0.1', peerPort, clientPort, adminPort });
     const [config = '', backup = ''] = ['two.json', 'backup'].map((name) => join(young.folder, name));
     writeFileSync(config, JSON.stringify(settings));
     await runCommandInProcess(['snapshot', 'save', '--config', config, '--at', 'latest', backup]);
