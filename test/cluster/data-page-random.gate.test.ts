@@ -40,7 +40,9 @@ interface Click {
 
 const RECORDER = `{
   const controlOf = (event) => event.target.closest('a, button');
-  const looksEnabled = (control) => !!control && getComputedStyle(control).opacity === '1';
+  const isStruckOut = (element) => getComputedStyle(element).textDecorationLine === 'line-through';
+  const looksEnabled = (control) =>
+    !!control && getComputedStyle(control).opacity === '1' && ![control, ...control.children].some(isStruckOut);
   const screenOf = (control) => ({
     status: document.querySelector('[role=status]').textContent,
     hasDialog: !!document.querySelector('dialog[open]'),
