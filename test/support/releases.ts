@@ -21,6 +21,7 @@ export const RELEASES = [
   { version: '2.0.0', commit: '74ccf217', level: 10 },
   { version: '3.0.0', commit: '3a0eb4cd', level: 11 },
   { version: '4.0.0', commit: '46a0af64', level: 12 },
+  { version: '5.0.0', commit: 'b099c4a0', level: 12 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];

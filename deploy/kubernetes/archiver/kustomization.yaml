@@ -15,4 +15,4 @@ images:
   # Use the same image as in ../base/kustomization.yaml.
   - name: raftkv
     newName: registry.example/raftkv
-    newTag: 5.0.0
+    newTag: 5.0.1

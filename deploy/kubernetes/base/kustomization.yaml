@@ -12,7 +12,7 @@ images:
   # Set this to your registry's copy of the image built from deploy/docker/Dockerfile.
   - name: raftkv
     newName: registry.example/raftkv
-    newTag: 5.0.0
+    newTag: 5.0.1
 configMapGenerator:
   # The generated name includes a hash of the file, so changing the file triggers a rolling restart.
   - name: raftkv
